@@ -322,6 +322,121 @@ static void test_a_damaged_member_is_not_backed_up(void **unused)
     expect_said("from the standby n2");
 }
 
+static void begin(const char *type, const char *said)
+{
+    char arguments[32];
+
+    snprintf(arguments, sizeof(arguments), "{\"type\": \"%s\"}", type);
+    add(PROCEDURE_BACKUP, PROCEDURE_RUNNING, arguments);
+    after(0);
+    if (said != NULL)
+        expect_said(said);
+}
+
+static void complete_on(unsigned member)
+{
+    report(0, "serve", SERVING);
+    report(member, "backup", "\"result\": {\"label\": \"F\"}");
+    after(0);
+    assert_int_equal(newest()->state, PROCEDURE_SUCCEEDED);
+}
+
+/* n2 is then a little ahead. */
+static void back_up_from_n1(void)
+{
+    begin("full", "from the standby n1");
+    complete_on(1);
+    s[2].replayed_lsn = 16 << 20;
+}
+
+static void test_incremental_backups_keep_their_standby(void **unused)
+{
+    (void)unused;
+    back_up_from_n1();
+    for (unsigned i = 0; i < 2 * PROCEDURES_MAX; i++) {
+        add(PROCEDURE_SCRUB, PROCEDURE_SUCCEEDED, "{}");
+        add(PROCEDURE_BACKUP, PROCEDURE_CANCELED, "{}");
+    }
+    watch = (struct procedure_clock){0}; /* another Raft leader */
+    s[1].postmaster_start_us++;
+    begin("incr", "from the standby n1");
+    complete_on(1);
+    begin("incr", "from the standby n1");
+}
+
+static void test_a_full_backup_changes_the_standby(void **unused)
+{
+    (void)unused;
+    begin("full", "from the standby n1");
+    complete_on(1);
+    view.members[2].standby_site = true;
+    begin("full", "from the standby n1");
+    complete_on(1);
+    view.members[2].standby_site = false;
+    begin("full", "from the standby n2");
+    complete_on(2);
+    begin("incr", "from the standby n2");
+}
+
+static void test_a_standby_that_is_far_behind_is_not_kept(void **unused)
+{
+    (void)unused;
+    back_up_from_n1();
+    s[2].replayed_lsn = 1 << 30;
+    begin("incr", "from the standby n2");
+    complete_on(2);
+    s[1].replayed_lsn = s[2].replayed_lsn + 1;
+    begin("incr", "from the standby n2");
+    complete_on(2);
+    s[2].replay_delayed = true;
+    begin("incr", "from the standby n1");
+}
+
+static void test_a_damaged_standby_is_not_kept(void **unused)
+{
+    (void)unused;
+    back_up_from_n1();
+    s[1].damage.state = DAMAGE_SUSPECTED;
+    begin("incr", "from the standby n2");
+}
+
+static void test_a_standby_on_which_backups_fail_is_not_kept(void **unused)
+{
+    (void)unused;
+    back_up_from_n1();
+    for (unsigned i = 0; i < 2; i++) {
+        begin("incr", "from the standby n1");
+        report(0, "serve", SERVING);
+        report(1, "backup", "\"error\": \"repository error: AccessDenied\", \"code\": \"repository_error\"");
+        after(0);
+    }
+    begin("incr", "from the standby n2");
+}
+
+static void test_the_last_standby_is_awaited_for_a_moment(void **unused)
+{
+    (void)unused;
+    back_up_from_n1();
+    fall_silent(1);
+    begin("incr", NULL);
+    after(2000);
+    answer_again(1);
+    s[1].streaming = false;
+    s[1].in_archive_recovery = true;
+    after(2000);
+    s[1].streaming = true;
+    s[1].in_archive_recovery = false;
+    after(2000);
+    expect_said("from the standby n1");
+    complete_on(1);
+
+    s[1].streaming = false;
+    s[1].in_archive_recovery = true;
+    begin("incr", NULL);
+    after(10000);
+    expect_said("from the standby n2");
+}
+
 static void begin_with_standbys_on_the_archive(void)
 {
     s[1].streaming = s[2].streaming = false;
@@ -1520,6 +1635,12 @@ int main(int argc, char **argv)
         TEST(test_a_long_backup_has_no_deadline),
         TEST(test_falls_back_to_the_primary_and_then_fails),
         TEST(test_a_damaged_member_is_not_backed_up),
+        TEST(test_incremental_backups_keep_their_standby),
+        TEST(test_a_full_backup_changes_the_standby),
+        TEST(test_a_standby_that_is_far_behind_is_not_kept),
+        TEST(test_a_damaged_standby_is_not_kept),
+        TEST(test_a_standby_on_which_backups_fail_is_not_kept),
+        TEST(test_the_last_standby_is_awaited_for_a_moment),
         TEST(test_a_standby_that_has_just_started_is_awaited),
         TEST(test_a_standby_that_never_streams_is_given_up),
         TEST(test_a_failover_is_no_fault_of_the_standby),

@@ -20,6 +20,8 @@
 #include <string.h>
 
 enum { ATTEMPTS = 5,
+       FAILURES_MAX = 2,    /* backups that fail in a row, perhaps because of their source */
+       LAG_MAX = 256 << 20, /* bytes; pgBackRest waits for its source to replay them */
        PAUSE_MS = 3000,     /* for a failover to show */
        STREAM_MS = 10000 }; /* for a standby that has just started: it reads the archive before it streams */
 
@@ -47,26 +49,74 @@ static bool usable(const struct procedure_member *m)
            (member_unfitness(m->status) & (UNFIT_PAGES | UNFIT_TABLESPACE | UNFIT_DATABASE)) == 0;
 }
 
-/* pgBackRest prefers the server on its own host. Otherwise it is the standby that has replayed most. */
-static const struct procedure_member *choose_standby(const struct procedure_call *c,
-                                                     const struct procedure_member *holder)
+/* The Raft log keeps the last success of each kind of procedure, however many others follow. */
+const struct procedure_member *backup_last_source(const struct procedure_view *v)
 {
-    const struct procedure_member *best = NULL;
+    for (unsigned i = v->procedures->nr; i > 0; i--) {
+        json_auto_t *data = json_from_text(v->procedures->list[i - 1].data);
+        struct backup_data backup = backup_data_of(data);
 
-    for (const struct procedure_member *m = c->view->members; m < c->view->members + c->view->members_nr; m++) {
-        if (m == holder && !m->leader)
-            return usable(m) ? m : NULL;
-        if (usable(m) && (best == NULL || m->status->replayed_lsn > best->status->replayed_lsn))
-            best = m;
+        if (backup.attempts > 0 && backup.result != NULL)
+            return procedure_find(v, backup.standby);
     }
-    return best;
+    return NULL;
 }
 
-static bool standby_awaited(struct procedure_call *c)
+/* Whether this standby is a better source than one that has merely replayed more.
+ *
+ * An incremental backup keeps the last source. The members' pages differ in fields that the WAL omits, so from another
+ * one it would store most of the data again. A full backup stores everything anyway, and changes the source, so that
+ * one standby's unnoticed damage is not in every backup. It does not move to a standby that may be remote or weak. */
+static bool is_preferred(const struct procedure_view *v, const struct procedure_member *m, const char *type)
 {
-    for (const struct procedure_member *m = c->view->members; m < c->view->members + c->view->members_nr; m++) {
-        if (m->status != NULL && m->status->in_archive_recovery && !m->barred && c->waited_ms < STREAM_MS) {
-            procedure_wait(c, m, "it does not stream");
+    const struct procedure_member *last = backup_last_source(v);
+
+    if (last == NULL || backup_failures(v->procedures) >= FAILURES_MAX)
+        return false;
+    if (strcmp(type, "full") == 0)
+        return m != last && m->may_lead && !m->standby_site;
+    return m == last;
+}
+
+static const struct procedure_member *further(const struct procedure_member *best, const struct procedure_member *m)
+{
+    return best == NULL || m->status->replayed_lsn > best->status->replayed_lsn ? m : best;
+}
+
+/* pgBackRest takes the server on its own host, if that is a standby. */
+static const struct procedure_member *choose_standby(const struct procedure_call *c,
+                                                     const struct procedure_member *holder, const char *type)
+{
+    const struct procedure_member *furthest = NULL, *preferred = NULL;
+
+    EACH_MEMBER(c, m)
+    {
+        if (m == holder && !m->leader)
+            return usable(m) ? m : NULL;
+        if (!usable(m))
+            continue;
+        furthest = further(furthest, m);
+        if (is_preferred(c->view, m, type) && !m->status->replay_delayed)
+            preferred = further(preferred, m);
+    }
+    if (preferred != NULL && preferred->status->replayed_lsn + LAG_MAX >= furthest->status->replayed_lsn)
+        return preferred;
+    return furthest;
+}
+
+/* A standby that has just started, or lost its connection, is worth a short wait if it is a better source than
+ * `chosen`, which may be NULL. */
+static bool standby_awaited(struct procedure_call *c, const struct procedure_member *chosen, const char *type)
+{
+    if (c->waited_ms >= STREAM_MS || (chosen != NULL && is_preferred(c->view, chosen, type)))
+        return false;
+    EACH_MEMBER(c, m)
+    {
+        bool preferred = is_preferred(c->view, m, type);
+        bool starts = m->status != NULL && m->status->in_archive_recovery;
+
+        if (!m->barred && ((starts && (chosen == NULL || preferred)) || (member_just_silent(m) && preferred))) {
+            procedure_wait(c, m, starts ? "it does not stream" : "it does not answer");
             return true;
         }
     }
@@ -107,8 +157,8 @@ static void choose(struct procedure_call *c, const struct backup_settings *setti
         return;
     }
     if (settings->authority[0] != '\0' && (!own_fault || primary->status->damage.state != DAMAGE_NONE)) {
-        standby = choose_standby(c, holder);
-        if (standby == NULL && standby_awaited(c))
+        standby = choose_standby(c, holder, type);
+        if ((standby == NULL || standby != holder) && standby_awaited(c, standby, type))
             return;
     }
     if (holder != NULL)

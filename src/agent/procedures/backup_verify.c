@@ -130,29 +130,15 @@ static bool can_compare(const struct member_status *s)
     return s->streaming && !s->replay_delayed && !s->replay_paused && member_status_completeness(s) != DATA_INCOMPLETE;
 }
 
-/* Whether the last backup in the records was read from this standby. An incremental backup restores what its own
- * source had (S88), so the earlier ones do not matter. */
-static bool supplied_backup(const struct procedure_view *v, const struct procedure_member *m)
-{
-    for (unsigned i = v->procedures->nr; i > 0; i--) {
-        json_auto_t *data = json_from_text(v->procedures->list[i - 1].data);
-        struct backup_data backup = backup_data_of(data);
-
-        if (backup.attempts > 0 && backup.result != NULL)
-            return same_text(backup.standby, m->name);
-    }
-    return false;
-}
-
 /* Only the member that restores compares every page. If the backup was read from it, both have the same outdated
- * pages. */
+ * pages. An incremental backup restores what its own source had (S88), so the earlier ones do not matter. */
 static unsigned rank(const struct procedure_view *v, const struct procedure_member *m)
 {
     if (m->leader)
         return 0;
     if (!can_compare(m->status))
         return 1;
-    return supplied_backup(v, m) ? 2 : 3;
+    return m == backup_last_source(v) ? 2 : 3;
 }
 
 /* More room means fewer turns. */

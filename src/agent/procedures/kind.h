@@ -195,6 +195,8 @@ void backup_next(struct procedure_call *c);
 const char *backup_refusal(const struct state *s, json_t *arguments);
 /* The steps of a backup, as the last part of any kind. `type` is "full" or "incr". */
 void backup_take(struct procedure_call *c, const char *type);
+/* The standby from which the last backup was read. NULL if that was the primary, or is not known. */
+const struct procedure_member *backup_last_source(const struct procedure_view *v);
 bool clocks_trusted(const struct procedure_view *v); /* that of the node that asks, and the primary's */
 void backup_verify_next(struct procedure_call *c);
 const char *backup_verify_refusal(const struct state *s, json_t *arguments);

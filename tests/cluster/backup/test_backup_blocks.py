@@ -1,6 +1,8 @@
 """Block-level backups are small, and restore every row. They also run on PostgreSQL 18."""
 
 import os
+import re
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -11,9 +13,10 @@ from lab.features.blocks import fill, kinds
 from lab.features.chains import backup_around, contents, ddl_chain, listed, restore_each
 from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.procedures import procedures
 from lab.features.restore import refused, restore
 from lab.host import init_cluster
-from lab.processes import environment, run, wait_for
+from lab.processes import environment, freeze, run, thawing, wait_for
 from lab.story import step
 
 pytestmark = pytest.mark.usefixtures("with_blocks")
@@ -55,6 +58,42 @@ def test_a_small_change_is_a_small_backup(make_cluster):
         said = refused(cluster, "--to=latest", f"--backup={incremental['label']}", "--in-place", "--force")
         assert "nothing was overwritten" in said and contents(cluster.wait_primary()) == expected
         assert "cannot restore the backup" in failed_proof(cluster)
+
+
+def source_of(said):
+    return re.search(r"from the standby (\w+)", said)[1]
+
+
+def test_incremental_backups_keep_their_standby(make_cluster):
+    """The setup moves the primary, whose pages keep command IDs that the other standby has never seen."""
+    cluster = init_cluster(make_cluster, options=["--ttl", "30"])
+    cluster.primary().sql("CREATE TABLE large (n int, words text) WITH (autovacuum_enabled = off);"
+                          "INSERT INTO large SELECT n, md5(n::text) FROM generate_series(1, 300000) n")
+    cluster.primary().sql("VACUUM FREEZE ANALYZE")
+    said = backup(cluster, "setup", "--repository", str(new_directory(cluster)), *UNSCHEDULED).stdout
+    source, primary = cluster.node(source_of(said)), cluster.settle()
+    (other,) = (node for node in cluster.standbys() if node is not source)
+
+    with step("while it is a little behind"), ThreadPoolExecutor() as pool:
+        with thawing(freeze(lambda: source.backends("startup"))):
+            cluster.new_table()
+            position = int(primary.value("SELECT pg_current_wal_flush_lsn() - '0/0'"))
+            wait_for(lambda: other.rest("/patroni")[1]["xlog"]["replayed_location"] >= position, "the other's replay")
+            taken = pool.submit(backup, cluster, "now")
+            wait_for(lambda: (row := procedures(primary)[-1])["kind"] == "backup" and row["log"], "the choice")
+        assert source_of(taken.result().stdout) == source.name
+
+    with step("after a restart of the standbys and their agents"):
+        for node in (other, source):
+            node.stop()
+            node.start()
+            cluster.settle()
+        assert source_of(backup(cluster, "now").stdout) == source.name
+        full, *incremental = listed(cluster)
+        assert sum(row["stored"] for row in incremental) <= full["stored"] / 20
+
+    with step("a full backup reads the other standby, which is then kept"):
+        assert [source_of(backup(cluster, "now", *words).stdout) for words in (["--full"], [])] == [other.name] * 2
 
 
 def test_a_file_that_is_empty_only_on_the_standby(make_cluster):

@@ -44,6 +44,7 @@
 
 enum { CHUNK = 2 << 20,
        BUFFER = 2 * CHUNK,
+       PIECES_MAX = 64,
        SUSPECTS_MAX = 1000,
        NICE = 10,
        CHECKPOINT_MS = 60000,
@@ -65,10 +66,30 @@ struct listing { /* what it holds lives as long as the process */
     json_t *directories; /* owns their names */
 };
 
+struct cursor { /* where the next read begins */
+    const struct listed_file *file, *end;
+    uint64_t at;
+    int fd;
+};
+
+struct piece { /* of one file */
+    const struct listed_file *file;
+    uint64_t at, bytes;
+    struct aiocb read; /* without a descriptor if the file is gone */
+};
+
+/* Reads that are under way together: a chunk of a large file, or many small files. */
+struct batch {
+    uint8_t *buffer;
+    struct piece pieces[PIECES_MAX];
+    unsigned nr;
+};
+
 struct scrub {
     struct backup_job *job;
     struct controldata control;
     uint8_t *buffer;
+    struct batch batches[2];
     struct rate_limit limit;
     struct pace pace;
     uint64_t total, done; /* bytes */
@@ -124,56 +145,115 @@ static void advance(struct scrub *s, const struct listed_file *file, uint64_t en
         save_place(s);
     s->done += bytes;
     job_progress("the scrub is at %s", pace_text(&s->pace, 100 * (double)s->done / (double)s->total, (double)s->total));
-    poll(NULL, 0, (int)rate_limit_pause_ms(&s->limit, bytes, monotonic_ms()));
 }
 
-/* The server may drop, truncate or extend the file meanwhile. A read error makes the whole chunk suspect. */
-static bool read_file(struct scrub *s, const struct listed_file *listed, off_t from)
+static uint64_t passed(const struct scrub *s, const struct listed_file *file)
 {
-    const char *file = listed->path.text;
-    off_t size = (off_t)listed->size;
-    size_t page = s->control.block_size, chunk = MIN(s->limit.rate != 0 ? CHUNK / 8 : CHUNK, (size_t)(size - from));
-    struct aiocb next = {.aio_fildes = open_uncached(file),
-                         .aio_offset = from,
-                         .aio_buf = s->buffer,
-                         .aio_sigevent.sigev_notify = SIGEV_NONE};
+    return place_passed(&s->place, file->directory, &file->path, file->size);
+}
 
-    assert(from < size && (size_t)from % page == 0);
-    if (next.aio_fildes < 0 && errno == ENOENT) {
-        s->done += (uint64_t)(size - from);
-        place_move(&s->place, listed->directory, &listed->path, listed->size);
+/* Moves the cursor to the next file with unread pages, and opens that. One that the server has dropped gets -1. */
+static bool open_next(struct scrub *s, struct cursor *c)
+{
+    for (; c->file < c->end; c->file++) {
+        c->at = passed(s, c->file);
+        if (c->at < c->file->size)
+            break;
+    }
+    if (c->file == c->end)
         return true;
-    }
-    next.aio_nbytes = chunk;
-    if (next.aio_fildes < 0 || aio_read(&next) != 0) {
-        job_fail(s->job, "cannot read %s: %s", file, strerror(errno));
-        return false;
-    }
-    for (off_t at = from; at < size; at += (off_t)chunk) {
-        size_t wanted = MIN(chunk, (size_t)(size - at));
-        uint8_t *pages = (uint8_t *)next.aio_buf;
-        size_t pages_nr;
-        ssize_t got;
+    assert(c->at % s->control.block_size == 0);
+    c->fd = open_uncached(c->file->path.text);
+    if (c->fd >= 0 || errno == ENOENT)
+        return true;
+    job_fail(s->job, "cannot read %s: %s", c->file->path.text, strerror(errno));
+    return false;
+}
 
-        while (aio_error(&next) == EINPROGRESS)
-            (void)aio_suspend((const struct aiocb *[]){&next}, 1, NULL);
-        got = aio_return(&next);
-        next.aio_offset += (off_t)chunk; /* the disk reads on while these pages are checked */
-        next.aio_buf = pages == s->buffer ? s->buffer + CHUNK : s->buffer;
-        if (next.aio_offset < size && aio_read(&next) != 0) {
-            job_fail(s->job, "cannot read %s: %s", file, strerror(errno));
+/* Starts the next reads into b->buffer; none at the end of the list. At a limited rate, the disk gets only one small
+ * request at a time, because the server's own reads would wait behind more. */
+static bool start_batch(struct scrub *s, struct cursor *c, struct batch *b)
+{
+    size_t room = s->limit.rate != 0 ? CHUNK / 8 : CHUNK, used = 0;
+    unsigned pieces_max = s->limit.rate != 0 ? 1 : PIECES_MAX;
+
+    b->nr = 0;
+    while (c->file < c->end && b->nr < pieces_max && used < room) {
+        struct piece *p = &b->pieces[b->nr++];
+        uint64_t left = c->file->size - c->at;
+
+        *p = (struct piece){.file = c->file, .at = c->at, .bytes = c->fd < 0 ? left : MIN(left, room - used)};
+        p->read = (struct aiocb){.aio_fildes = c->fd,
+                                 .aio_offset = (off_t)p->at,
+                                 .aio_buf = b->buffer + used,
+                                 .aio_nbytes = p->bytes,
+                                 .aio_sigevent.sigev_notify = SIGEV_NONE};
+        if (c->fd >= 0 && aio_read(&p->read) != 0) {
+            job_fail(s->job, "cannot read %s: %s", c->file->path.text, strerror(errno));
             return false;
         }
-        pages_nr = (got < 0 ? wanted : MIN((size_t)got, wanted)) / page;
-        for (size_t i = 0; i < pages_nr; i++) {
-            uint32_t block = (uint32_t)((size_t)at / page + i);
+        used += c->fd >= 0 ? p->bytes : 0;
+        c->at += p->bytes;
+        if (c->at < c->file->size)
+            continue;
+        c->file++;
+        if (!open_next(s, c))
+            return false;
+    }
+    return true;
+}
 
-            if (!check_page(s, &listed->path, got >= 0 ? pages + i * page : NULL, block))
+static void await_batch(const struct batch *b)
+{
+    EACH_OF(b->pieces, b->nr, p) {
+        while (p->read.aio_fildes >= 0 && aio_error(&p->read) == EINPROGRESS)
+            (void)aio_suspend((const struct aiocb *[]){&p->read}, 1, NULL);
+    }
+}
+
+/* The server may drop, truncate or extend the file meanwhile. A read error makes the whole piece suspect. */
+static bool check_piece(struct scrub *s, struct piece *p)
+{
+    size_t page = s->control.block_size;
+    uint8_t *pages = (uint8_t *)p->read.aio_buf;
+    ssize_t got;
+
+    if (p->read.aio_fildes < 0) {
+        advance(s, p->file, p->at + p->bytes, p->bytes);
+        return true;
+    }
+    got = aio_return(&p->read);
+    for (size_t i = 0; i < (got < 0 ? p->bytes : (size_t)got) / page; i++) {
+        if (!check_page(s, &p->file->path, got >= 0 ? pages + i * page : NULL, (uint32_t)(p->at / page + i)))
+            return false;
+    }
+    if (p->at + p->bytes == p->file->size)
+        close(p->read.aio_fildes);
+    advance(s, p->file, p->at + p->bytes, p->bytes);
+    poll(NULL, 0, (int)rate_limit_pause_ms(&s->limit, p->bytes, monotonic_ms()));
+    return true;
+}
+
+/* The disk reads one batch while the other is checked. They are checked in the list's order, as the place requires. */
+static bool read_listed(struct scrub *s, const struct listing *list)
+{
+    struct cursor c = {.file = list->files, .end = list->files + list->nr};
+
+    s->batches[0].buffer = s->buffer;
+    s->batches[1].buffer = s->buffer + CHUNK;
+    if (!open_next(s, &c) || !start_batch(s, &c, &s->batches[0]))
+        return false;
+    for (unsigned turn = 0; s->batches[turn].nr > 0; turn = 1 - turn) {
+        struct batch *b = &s->batches[turn];
+
+        await_batch(b);
+        if (!start_batch(s, &c, &s->batches[1 - turn]))
+            return false;
+        for (unsigned i = 0; i < b->nr; i++) {
+            if (!check_piece(s, &b->pieces[i]))
                 return false;
         }
-        advance(s, listed, (uint64_t)at + wanted, wanted);
     }
-    close(next.aio_fildes);
     return true;
 }
 
@@ -228,11 +308,6 @@ static bool list_files(struct scrub *s, bool only_new, struct listing *ret)
     return true;
 }
 
-static uint64_t passed(const struct scrub *s, const struct listed_file *file)
-{
-    return place_passed(&s->place, file->directory, &file->path, file->size);
-}
-
 static bool read_files(struct scrub *s, bool only_new)
 {
     struct listing list;
@@ -244,10 +319,8 @@ static bool read_files(struct scrub *s, bool only_new)
         s->done += passed(s, file);
     }
     s->limit = (struct rate_limit){member_count(s->job->arguments, "rate"), (double)monotonic_ms()};
-    EACH_OF(list.files, list.nr, file) {
-        if (passed(s, file) < file->size && !read_file(s, file, (off_t)passed(s, file)))
-            return false;
-    }
+    if (list.nr > 0 && !read_listed(s, &list))
+        return false;
     assert(s->done == s->total);
     EACH_OF(list.files, list.nr, file)
         assert(passed(s, file) >= file->size); /* S160 */

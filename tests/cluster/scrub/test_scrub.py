@@ -1,6 +1,7 @@
 """Damaged pages: how they become known, what they change, and how a scrub heals them."""
 
 import contextlib
+import re
 import time
 from pathlib import Path
 
@@ -9,8 +10,8 @@ import pytest
 
 from lab.features.backups import backed_up_cluster, backup, backup_json
 from lab.features.configuration import configure
-from lab.features.damaged_pages import (CONTENTS, RELATIONS, assert_clean, codes, damage, file_of, fill, kept_data,
-                                        pgbench, scrub, standbys)
+from lab.features.damaged_pages import (CONTENTS, PAGE, RELATIONS, assert_clean, codes, damage, file_of, fill,
+                                        kept_data, pgbench, scrub, standbys)
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.kept_commits import started
 from lab.features.major_upgrade import old_cluster, refused, to
@@ -68,6 +69,26 @@ def test_each_kind_of_relation_is_named(make_cluster):
     damage(node)
     node.sql('alter table cold rename to "two\nlines\x1b[2J"')
     assert '1 in table public."two lines [2J" in database' in scrub(cluster, succeeds=False)
+
+
+def test_every_page_of_small_and_large_files_is_read(make_cluster):
+    """Small files are read together, and a large one in pieces, the first of which shares their batch."""
+    cluster = init_cluster(make_cluster, size=1)
+    node, tables = cluster.nodes[0], [f"t{n}" for n in range(150)]
+    for table in tables:
+        node.sql(f"create table {table} with (autovacuum_enabled = off) as"
+                 f" select generate_series(1, {150000 if table == 't70' else 1}) n")
+    node.sql("checkpoint")
+    expected = set()
+    for path in (file_of(node, table) for table in tables):
+        pages = bytearray(path.read_bytes())
+        for block in range(len(pages) // PAGE):
+            pages[block * PAGE + 4000] ^= 1
+            expected.add(f"block {block} of {path.relative_to(node.data)} is damaged")
+        path.write_bytes(pages)
+    for words in (["--fast"], []):
+        assert f"has damaged pages: {len(expected)} in " in cluster.cli("scrub", *words, check=False, limit=400).stdout
+    assert set(re.findall(r"block \d+ of \S+ is damaged", node.whole_log())) == expected
 
 
 def test_a_free_space_map_is_repaired_in_place(make_cluster):

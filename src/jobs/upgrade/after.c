@@ -13,6 +13,8 @@
 
 #define PUSH "archive-push"
 
+enum { EXCLUDES_SCHEMAS_EVERYWHERE = 17 }; /* the first vacuumdb that takes --exclude-schema with --all */
+
 /* The operator's own archive_command names the stanza and the configuration, so it is run with another subcommand. */
 static json_t *upgrade_own_stanza(struct report *r, const char *command)
 {
@@ -55,19 +57,49 @@ json_t *job_upgrade_stanza(struct backup_job *job)
     return upgrade_result_json(r.found);
 }
 
-/* From 18, pg_upgrade keeps most statistics, which the first stages would replace with worse ones. */
+/* Each table is a transaction, whose commit need not wait for the disk. From 18, pg_upgrade keeps most statistics,
+ * which the first stages would replace with worse ones. */
+static bool analyze_in_stages(struct report *r, bool with_catalogs)
+{
+    const char *argv[8] = {"vacuumdb", "--all", "--analyze-in-stages", "--jobs=2"};
+    json_auto_t *login = json_deep_copy(r->job->login);
+    unsigned n = 4;
+
+    if (r->job->major >= 18)
+        argv[n++] = "--missing-stats-only";
+    if (!with_catalogs) {
+        argv[n++] = "--exclude-schema=pg_catalog";
+        argv[n++] = "--exclude-schema=information_schema";
+    }
+    json_add(login, "options", json_sprintf("%s -c synchronous_commit=off", member_text(login, "options")));
+    login_export(login);
+    return report_run(r, NULL, argv);
+}
+
+/* Neither vacuumdb nor autovacuum analyzes a partitioned table itself. */
+static bool analyze_the_rest(struct report *r, bool with_catalogs)
+{
+    json_auto_t *sql = json_sprintf(
+        "DO $$DECLARE t regclass; BEGIN SET synchronous_commit = off; FOR t IN SELECT oid FROM pg_class "
+        "WHERE relkind = 'p' AND NOT relispartition AND relpersistence <> 't' "
+        "AND oid NOT IN (SELECT starelid FROM pg_statistic) "
+        "OR %s AND relkind IN ('r', 'm') AND relnamespace::regnamespace::text IN ('pg_catalog', 'information_schema') "
+        "LOOP EXECUTE 'ANALYZE ' || t; COMMIT; END LOOP; END$$",
+        with_catalogs ? "true" : "false");
+
+    if (sql == NULL)
+        return report_refuse(r, "out of memory");
+    return report_values_everywhere(r, json_string_value(sql)) != NULL;
+}
+
+/* The stages give large tables some statistics early. Each database also has 70 catalogs, for which they would only
+ * triple the work. So those are analyzed once, if vacuumdb can leave them out. */
 json_t *job_upgrade_analyze(struct backup_job *job)
 {
     static const char sql[] = "SELECT format('in the database %s, run: %s', current_database(), string_agg(format("
                               "'ALTER EXTENSION %I UPDATE;', name), ' ' ORDER BY name)) FROM pg_available_extensions "
                               "WHERE installed_version <> default_version HAVING count(*) > 0";
-    /* Neither vacuumdb nor autovacuum analyzes a partitioned table itself. */
-    static const char parents[] =
-        "DO $$DECLARE t regclass; BEGIN FOR t IN SELECT oid FROM pg_class WHERE relkind = 'p' AND NOT relispartition "
-        "AND relpersistence <> 't' AND oid NOT IN (SELECT starelid FROM pg_statistic) "
-        "LOOP EXECUTE 'ANALYZE ' || t; COMMIT; END LOOP; END$$";
-    const char *argv[] = {"vacuumdb", "--all", "--analyze-in-stages", "--jobs=2",
-                          job->major >= 18 ? "--missing-stats-only" : NULL, NULL};
+    bool catalogs_once = job->major >= EXCLUDES_SCHEMAS_EVERYWHERE;
     json_t *updates;
     struct report r;
 
@@ -79,11 +111,10 @@ json_t *job_upgrade_analyze(struct backup_job *job)
         return job_fail(job, "%s", r.found.refused);
     updates = report_values_everywhere(&r, sql);
     job_progress("rebuilding the statistics");
-    login_export(job->login);
-    if (!report_run(&r, NULL, argv)) {
+    if (!analyze_in_stages(&r, !catalogs_once)) {
         report_line(&r, "risk", "statistics are missing; run `vacuumdb --all --analyze-in-stages`: %s",
                     report_complaint(buf_cstr(&r.output)));
-    } else if (report_values_everywhere(&r, parents) != NULL) {
+    } else if (analyze_the_rest(&r, catalogs_once)) {
         report_line(&r, "ok", "the statistics are rebuilt");
     }
     EACH_KEY(updates, update)

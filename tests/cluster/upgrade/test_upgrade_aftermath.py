@@ -15,6 +15,7 @@ from lab.features.reset import reset, stop, targets
 from lab.host import Host, token
 from lab.postgres_versions import programs_of
 from lab.processes import freeze, run, wait_for
+from lab.sql import query
 
 
 def restored(make_cluster, repository, major, *options):
@@ -147,3 +148,19 @@ def test_the_lag_limit_holds_after_an_upgrade(make_cluster):
     primary.kill_all()
     wait_for(lambda: "more than maximum_lag_on_failover" in standby.log(), f"{standby} to be barred")
     assert standby.value("select pg_is_in_recovery()")
+
+
+def test_tables_are_analyzed_in_stages_and_catalogs_once(make_cluster):
+    cluster = old_cluster(make_cluster, 15, size=1)
+    (node,) = cluster.nodes
+    node.sql("create database tenant")
+    query(node.dsn(dbname="tenant"), "create table parent (n int) partition by list (n)",
+          "create table child partition of parent default", "create table plain as select 1 as n",
+          "insert into parent values (1)")
+    assert "the statistics are rebuilt" in upgrade(cluster, *to(17), "--yes").stdout
+    counts = dict(query(node.dsn(dbname="tenant"),
+                        "select c.relname, analyze_count from pg_stat_all_tables join pg_class c on c.oid = relid"
+                        " where relkind <> 't' and not relisshared"))
+    assert {name: count for name, count in counts.items() if count != 1} == {
+        "plain": 3, "child": 4, "pg_statistic": 0}  # ANALYZE skips the last
+    assert {"parent", "pg_class", "sql_features"} <= set(counts)

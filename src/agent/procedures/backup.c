@@ -49,6 +49,28 @@ static bool usable(const struct procedure_member *m)
            (member_unfitness(m->status) & (UNFIT_PAGES | UNFIT_TABLESPACE | UNFIT_DATABASE)) == 0;
 }
 
+/* `backup setup` takes a backup too, if the repository is new. */
+static bool took_backup(const struct state_procedure *p)
+{
+    json_auto_t *data = same_text(p->kind, PROCEDURE_BACKUP_SETUP) ? json_from_text(p->data) : NULL;
+
+    return p->state == PROCEDURE_SUCCEEDED &&
+           (same_text(p->kind, PROCEDURE_BACKUP) || backup_data_of(data).result != NULL);
+}
+
+unsigned backup_failures(const struct state_procedures *all)
+{
+    unsigned failures = 0;
+
+    for (unsigned i = all->nr; i > 0 && !took_backup(&all->list[i - 1]); i--) {
+        const struct state_procedure *p = &all->list[i - 1];
+
+        if (same_text(p->kind, PROCEDURE_BACKUP) && p->state == PROCEDURE_FAILED)
+            failures++;
+    }
+    return failures;
+}
+
 /* The Raft log keeps the last success of each kind of procedure, however many others follow. */
 const struct procedure_member *backup_last_source(const struct procedure_view *v)
 {

@@ -51,28 +51,6 @@ static bool resting(const struct procedure_view *v, const char *kind, int64_t af
     return v->wall_us < procedure_changed_us(p, v->wall_us) + rest_s * 1000000;
 }
 
-/* `backup setup` takes a backup too, if the repository is new. */
-static bool took_backup(const struct state_procedure *p)
-{
-    json_auto_t *data = same_text(p->kind, PROCEDURE_BACKUP_SETUP) ? json_from_text(p->data) : NULL;
-
-    return p->state == PROCEDURE_SUCCEEDED &&
-           (same_text(p->kind, PROCEDURE_BACKUP) || backup_data_of(data).result != NULL);
-}
-
-unsigned backup_failures(const struct state_procedures *all)
-{
-    unsigned failures = 0;
-
-    for (unsigned i = all->nr; i > 0 && !took_backup(&all->list[i - 1]); i--) {
-        const struct state_procedure *p = &all->list[i - 1];
-
-        if (same_text(p->kind, PROCEDURE_BACKUP) && p->state == PROCEDURE_FAILED)
-            failures++;
-    }
-    return failures;
-}
-
 /* Each attempt may upload the whole database, so the pause doubles with each failure. */
 static bool backups_rest(const struct procedure_view *v, int64_t every_s)
 {

@@ -13,7 +13,8 @@
 
 #define PUSH "archive-push"
 
-enum { EXCLUDES_SCHEMAS_EVERYWHERE = 17 }; /* the first vacuumdb that takes --exclude-schema with --all */
+enum { EXCLUDES_SCHEMAS = 17,   /* the first vacuumdb that takes --exclude-schema with --all */
+       KEEPS_STATISTICS = 18 }; /* the first pg_upgrade that carries most of them over */
 
 /* The operator's own archive_command names the stanza and the configuration, so it is run with another subcommand. */
 static json_t *upgrade_own_stanza(struct report *r, const char *command)
@@ -57,15 +58,15 @@ json_t *job_upgrade_stanza(struct backup_job *job)
     return upgrade_result_json(r.found);
 }
 
-/* Each table is a transaction, whose commit need not wait for the disk. From 18, pg_upgrade keeps most statistics,
- * which the first stages would replace with worse ones. */
+/* Each table is a transaction, whose commit need not wait for the disk. The first stages would replace the
+ * statistics that pg_upgrade has kept with worse ones. */
 static bool analyze_in_stages(struct report *r, bool with_catalogs)
 {
     const char *argv[8] = {"vacuumdb", "--all", "--analyze-in-stages", "--jobs=2"};
     json_auto_t *login = json_deep_copy(r->job->login);
     unsigned n = 4;
 
-    if (r->job->major >= 18)
+    if (r->job->major >= KEEPS_STATISTICS)
         argv[n++] = "--missing-stats-only";
     if (!with_catalogs) {
         argv[n++] = "--exclude-schema=pg_catalog";
@@ -93,13 +94,13 @@ static bool analyze_the_rest(struct report *r, bool with_catalogs)
 }
 
 /* The stages give large tables some statistics early. Each database also has 70 catalogs, for which they would only
- * triple the work. So those are analyzed once, if vacuumdb can leave them out. */
+ * triple the work. So those are analyzed once, if vacuumdb can leave them out and would not skip them anyway. */
 json_t *job_upgrade_analyze(struct backup_job *job)
 {
     static const char sql[] = "SELECT format('in the database %s, run: %s', current_database(), string_agg(format("
                               "'ALTER EXTENSION %I UPDATE;', name), ' ' ORDER BY name)) FROM pg_available_extensions "
                               "WHERE installed_version <> default_version HAVING count(*) > 0";
-    bool catalogs_once = job->major >= EXCLUDES_SCHEMAS_EVERYWHERE;
+    bool catalogs_once = job->major >= EXCLUDES_SCHEMAS && job->major < KEEPS_STATISTICS;
     json_t *updates;
     struct report r;
 

@@ -28,6 +28,7 @@ add_library(cli STATIC
   common.c
   manual.c
   options.c
+  output.c
   verbs.c
   wait.c
   client/cluster_ids.c
@@ -76,6 +77,7 @@ add_library(cli STATIC
   control/procedure_verb.c
   control/reserve_verb.c
   control/restart_sequence.c
+  control/restarted.c
   control/restore_verb.c
   control/upgrade_verb.c
   control/restart_verb.c

@@ -19,11 +19,11 @@ int cli_run(const struct cli_streams *streams, int argc, char **argv)
     cli.program = argc > 0 ? program_name(argv[0]) : "pgquorum";
     cli.terminal = fileno(streams->out) >= 0 && isatty(fileno(streams->out));
     cli.colours = cli.terminal && cli_environ(&cli, "NO_COLOR") == NULL;
+    output_open(&cli);
     rv = options_parse(&cli, argc, argv);
-    if (rv != 0)
-        return rv - 1;
-    rv = cli.verb->run(&cli);
+    rv = rv != 0 ? rv - 1 : cli.verb->run(&cli);
     cli_close(&cli);
+    rv = output_close(&cli, rv);
     if (fflush(streams->out) != 0 && rv == 0)
         rv = 1;
     return rv;

@@ -5,35 +5,10 @@
 #include "pgquorum/base/utf8.h"
 
 #include <errno.h>
-#include <stdarg.h>
 #include <stdlib.h>
 #include <string.h>
 #include <termios.h>
 #include <unistd.h>
-
-int cli_error(const struct cli *cli, const char *fmt, ...)
-{
-    va_list args;
-
-    fflush(cli->io.out);
-    fputs("Error: ", cli->io.err);
-    va_start(args, fmt);
-    vfprintf(cli->io.err, fmt, args);
-    va_end(args);
-    fputc('\n', cli->io.err);
-    return 1;
-}
-
-int cli_say(const struct cli *cli, const char *fmt, ...)
-{
-    va_list args;
-
-    va_start(args, fmt);
-    vfprintf(cli->io.out, fmt, args);
-    va_end(args);
-    fputc('\n', cli->io.out);
-    return 0;
-}
 
 const char *cli_environ(const struct cli *cli, const char *name)
 {
@@ -96,7 +71,7 @@ static int config_path(const struct cli *cli, char *ret_path, size_t len)
         if (access(ret_path, R_OK) == 0)
             return 0;
         if (errno == EACCES && cli->nodes == NULL)
-            fprintf(cli->io.err, "Warning: " PERMISSION_DENIED "\n", ret_path);
+            cli_warn(cli, PERMISSION_DENIED, ret_path);
     }
     ret_path[0] = '\0';
     return 0;
@@ -239,6 +214,6 @@ char *cli_ask_secret(const struct cli *cli, const char *question, FILE *out)
         return NULL;
     }
     if ((flaw = utf8_trim_secret(line, (size_t)len)) != NULL)
-        fprintf(cli->io.err, "Warning: the answer has %s\n", flaw);
+        cli_warn(cli, "the answer has %s", flaw);
     return line;
 }

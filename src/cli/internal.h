@@ -1,6 +1,7 @@
 #ifndef PGQUORUM_CLI_INTERNAL_H
 #define PGQUORUM_CLI_INTERNAL_H
 
+#include "cli/output.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/cli/cli.h"
 #include "pgquorum/config/config.h"
@@ -52,6 +53,8 @@ struct cli {
     struct http_client *http;
     bool nodes_are_own;      /* `nodes` comes from this host's Raft directory, not from the user */
     struct foreign *foreign; /* foreign.h; NULL until a search has ended */
+    json_t *result, *errors; /* output.h; add your own fields to `result` */
+    FILE *result_out;        /* where the result is printed; NULL: nowhere */
 };
 
 extern const struct cli_option cli_global_options[];
@@ -67,9 +70,6 @@ int cli_usage_error(const struct cli *cli, const char *fmt, ...)
 
 /* ---- common (common.c) ---- */
 
-int cli_error(const struct cli *cli, const char *fmt, ...)
-    __attribute__((format(printf, 2, 3))); /* "Error: ..." on err, returns 1 */
-int cli_say(const struct cli *cli, const char *fmt, ...) __attribute__((format(printf, 2, 3))); /* returns 0 */
 const char *cli_environ(const struct cli *cli, const char *name);
 #define CLI_NODE_FILE "/etc/pgquorum/pgquorum.yml"
 bool cli_has_no_cluster(const struct cli *cli); /* nothing names a node */
@@ -198,6 +198,9 @@ int procedure_refresh(const struct cli *cli, struct cluster *c, const char *kind
  * `stopped`: the error if it fails. */
 int procedure_run(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments,
                   const char *stopped);
+/* The same, and the procedure's log becomes a field of the result. */
+int procedure_run_with_log(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments,
+                           const char *stopped);
 /* The same. *ret_last is the record at its end, in the form of GET /procedures, or stays NULL. */
 int procedure_run_for(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments,
                       const char *stopped, json_t **ret_last);
@@ -233,9 +236,11 @@ void sites_print(const json_t *document, FILE *out);
 void cluster_print(const struct cli *cli, const struct cluster *c, enum format format,
                    bool extended);
 
-/* ---- questions (prompt.c): 0, or 1 after "Aborted!" ---- */
+/* ---- questions (prompt.c): 0, or 1 after "Aborted!" ----
+ * For a JSON result nothing is asked: prompt_text() takes the fallback, and prompt_confirm() fails with CLI_UNDECIDED. */
 
 bool prompt_possible(const struct cli *cli); /* a person sees the question, and can answer */
+int prompt_refuse(const struct cli *cli);    /* that failure */
 int prompt_text(const struct cli *cli, const char *question, const char *fallback, char *ret,
                 size_t len);
 int prompt_confirm(const struct cli *cli, bool *ret, const char *fmt, ...)

@@ -97,15 +97,16 @@ int cli_usage_error(const struct cli *cli, const char *fmt, ...)
     const char *verb = cli->verb != NULL ? cli->verb->name : "";
     const char *gap = cli->verb != NULL ? " " : "";
     FILE *err = cli->io.err;
+    json_auto_t *text = NULL;
     va_list args;
 
-    fprintf(err, "Usage: %s%s%s %s\nTry '%s%s%s --help' for help.\n\nError: ", cli->program, gap,
+    fprintf(err, "Usage: %s%s%s %s\nTry '%s%s%s --help' for help.\n\n", cli->program, gap,
             verb, cli->verb != NULL ? cli->verb->usage : "[OPTIONS] COMMAND [ARGS]...",
             cli->program, gap, verb);
     va_start(args, fmt);
-    vfprintf(err, fmt, args);
+    text = output_text(fmt, args);
     va_end(args);
-    fputc('\n', err);
+    (void)cli_error(cli, "%s", json_string_value(text));
     return 2;
 }
 
@@ -124,7 +125,7 @@ static int option_take(struct parse *p, const struct cli_option *o, const char *
     struct cli *cli = p->cli;
 
     if (value != NULL && strstr(o->help, REPEATS) == NULL && o->name != NULL && cli_flag(cli, o->name))
-        fprintf(cli->io.err, "Warning: --%s is given more than once; only the last value is used\n", o->name);
+        cli_warn(cli, "--%s is given more than once; only the last value is used", o->name);
     if (!option_global(o)) {
         if (cli->args.options_nr == CLI_ARGS_MAX)
             return cli_usage_error(cli, "Too many options");
@@ -282,6 +283,40 @@ static int text_take(struct parse *p, const char *text)
     return 0;
 }
 
+static bool has_result(const struct cli *cli)
+{
+    const struct cli_option *format = option_find(cli, 0, "format", strlen("format"));
+
+    return format != NULL && strcmp(format->help, RESULT_HELP) == 0;
+}
+
+/* The last --format among arguments that could not all be parsed; NULL none. */
+static const char *format_among(int argc, char **argv)
+{
+    const char *format = NULL;
+
+    for (int at = 1; at < argc && strcmp(argv[at], "--") != 0; at++) {
+        if (same_text(argv[at], "--format") || same_text(argv[at], "-f"))
+            format = at + 1 < argc ? argv[at + 1] : NULL;
+        else if (starts_with(argv[at], "--format="))
+            format = argv[at] + strlen("--format=");
+        else if (starts_with(argv[at], "-f"))
+            format = argv[at] + strlen("-f");
+    }
+    return format;
+}
+
+static int format_take(struct cli *cli)
+{
+    const char *format = cli_text(cli, "format");
+
+    if (same_text(format, "json"))
+        output_use_json(cli);
+    else if (format != NULL && strcmp(format, "pretty") != 0)
+        return cli_usage_error(cli, "--format: expected pretty or json, not '%s'", format);
+    return 0;
+}
+
 int options_parse(struct cli *cli, int argc, char **argv)
 {
     struct parse parse = {.cli = cli, .argc = argc, .at = 1, .argv = argv};
@@ -300,6 +335,8 @@ int options_parse(struct cli *cli, int argc, char **argv)
         else
             rv = option_letters(p, text + 1);
     }
+    if (rv != 0 && has_result(cli) && same_text(format_among(argc, argv), "json"))
+        output_use_json(cli);
     if (rv != 0)
         return rv + 1;
     if (p->help || argc <= 1) {
@@ -308,7 +345,8 @@ int options_parse(struct cli *cli, int argc, char **argv)
     }
     if (cli->verb == NULL)
         return cli_usage_error(cli, "Missing command.") + 1;
-    return 0;
+    rv = has_result(cli) ? format_take(cli) : 0;
+    return rv != 0 ? rv + 1 : 0;
 }
 
 /* The place of the last one with this name among the given options; -1 none. */

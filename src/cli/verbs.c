@@ -56,6 +56,7 @@ static const struct cli_option switchover_options[] = {
     {0, "site", "NAME", "Move the primary to this site, and wait until the votes have followed"},
     {0, "scheduled", "TIME", "When, such as 2030-01-01T03:00, 'tomorrow 3:00' or 'in 2 hours'"},
     FORCE_OPTION,
+    RESULT_OPTION,
     GROUP_OPTION,
     OPTIONS_END,
 };
@@ -67,6 +68,7 @@ static const struct cli_option scrub_options[] = {
 static const struct cli_option certificate_options[] = {
     {0, "name", "NAME", "install: clients reach every member by this name or address, so all present this certificate"},
     FORCE_OPTION,
+    RESULT_OPTION,
     OPTIONS_END,
 };
 static const struct cli_option rotate_options[] = {
@@ -81,6 +83,7 @@ static const struct cli_option failover_options[] = {
     {0, "candidate", "NAME", "Name of the new leader"},
     {0, "unfenced", "HOLDER", "In pause or failsafe mode: take the lock from HOLDER, which may stay writable"},
     FORCE_OPTION,
+    RESULT_OPTION,
     GROUP_OPTION,
     OPTIONS_END,
 };
@@ -94,10 +97,13 @@ static const struct cli_option edit_config_options[] = {
     {0, "dry-run", NULL, "Report what the change would do, and store nothing"},
     {0, "no-check", NULL, "Store the change without asking PostgreSQL first, even if pg_hba shuts the members out"},
     FORCE_OPTION,
+    RESULT_OPTION,
     GROUP_OPTION,
     OPTIONS_END,
 };
 static const struct cli_option group_options[] = {GROUP_OPTION, OPTIONS_END};
+static const struct cli_option status_options[] = {RESULT_OPTION, OPTIONS_END};
+static const struct cli_option version_options[] = {RESULT_OPTION, GROUP_OPTION, OPTIONS_END};
 static const struct cli_option report_options[] = {FORMAT_OPTION, GROUP_OPTION, OPTIONS_END};
 static const struct cli_option doctor_options[] = {
     {'q', "quiet", NULL, "Print only what is wrong or at risk, for cron"},
@@ -142,7 +148,7 @@ static const struct cli_option pgbouncer_options[] = {
     PGBOUNCER_PORT_OPTION,
     {0, "no-start", NULL, "Write the files, but do not start PgBouncer"},
     {0, "timeout", "SECONDS", "Stop waiting after this long without progress; default 120"},
-    {'f', "format", "FORMAT", "Output format: pretty or json"},
+    RESULT_OPTION,
     OPTIONS_END,
 };
 static const struct cli_option restart_options[] = {
@@ -154,6 +160,7 @@ static const struct cli_option restart_options[] = {
     {0, "pending", NULL, "Only where a restart is pending"},
     {0, "timeout", "TIME", "Give up after so many seconds"},
     FORCE_OPTION,
+    RESULT_OPTION,
     GROUP_OPTION,
     OPTIONS_END,
 };
@@ -182,6 +189,7 @@ static const struct cli_option notify_options[] = {
     {0, "user", "NAME", "mail: log in with TLS; the password is read from the prompt or the standard input"},
     {0, "from", "ADDRESS", "mail: the sender; default the first recipient"},
     {0, "ca-file", "FILE", "Trust the authority in this file, on every member, for the server's certificate"},
+    RESULT_OPTION,
     OPTIONS_END,
 };
 static const struct cli_option restore_options[] = {
@@ -278,7 +286,7 @@ static const struct cli_option reset_options[] = {
     FORCE_OPTION,
     {0, "dissolve", NULL, "Reset although this is the only member, which ends the cluster"},
     {0, "ignore-cluster", NULL, "Reset although no majority confirms that this member was removed"},
-    {'f', "format", "FORMAT", "Output format: pretty or json"},
+    RESULT_OPTION,
     OPTIONS_END,
 };
 static const struct cli_option reserve_options[] = {
@@ -326,7 +334,7 @@ static const struct cli_option database_options[] = {
     {0, "source-dbname", "NAME", "With import: the database to take from a file of pg_dumpall"},
     {0, "ignore-disk-space", NULL, "With import: begin although the estimated size does not fit"},
     {0, "prompt", NULL, "With password: read the password from the terminal or standard input; default a random one"},
-    {'f', "format", "FORMAT", "Output format: pretty or json"},
+    RESULT_OPTION,
     OPTIONS_END,
 };
 static const struct cli_option allow_options[] = {
@@ -338,6 +346,7 @@ static const struct cli_option allow_options[] = {
 static const struct cli_option vip_options[] = {
     {0, "site", "NAME", "Only for the hosts of this site"},
     {0, "force", NULL, "Do not ask before the present address goes away"},
+    RESULT_OPTION,
     OPTIONS_END,
 };
 static const struct cli_option activity_options[] = {
@@ -431,8 +440,8 @@ static const struct cli_verb verbs[] = {
      "[OPTIONS] [TOKEN]...", "join --token-file token.txt", join_verb, join_options},
     {START, "token", "Create, list or revoke join tokens", "[OPTIONS] {create|list|revoke ID}", "token create --uses 2",
      token_verb, token_options},
-    {WATCH, "status", "Show on one screen whether all is well, the members, their addresses and the last backup", "", "status",
-     doctor_verb, NULL},
+    {WATCH, "status", "Show on one screen whether all is well, the members, their addresses and the last backup",
+     "[OPTIONS]", "status", doctor_verb, status_options},
     {WATCH, "logs", "Print the logs of this host's agent and PostgreSQL", "[OPTIONS]", "logs -f", logs_verb,
      logs_options},
     {WATCH, "list", "List the members of a cluster", "[OPTIONS] [CLUSTER_NAMES]...", "list -W", list_verb,
@@ -553,7 +562,7 @@ static const struct cli_verb verbs[] = {
      completion_verb, NULL},
     {RARE, "manual", "Print the manual page (troff)", "", "manual | man -l -", manual_verb, NULL},
     {RARE, "version", "Print the version of this program or of members", "[OPTIONS] [CLUSTER_NAME] [MEMBER_NAMES]...",
-     "version main", version_verb, group_options},
+     "version main", version_verb, version_options},
     {RARE, "help", "Show the commands, or the options of one", "[COMMAND]", "help switchover", help_verb, NULL},
 };
 

@@ -414,7 +414,7 @@ static void cluster_take(const struct cli *cli, struct search *s, size_t best, c
     memset(ret, 0, sizeof(*ret));
     snprintf(ret->name, sizeof(ret->name), "%s", name != NULL ? name : scope != NULL ? scope : "");
     if (scope != NULL && strcmp(scope, ret->name) != 0) { /* nothing is known of that one */
-        fprintf(cli->io.err, "Warning: the nodes that answer belong to cluster %s, not %s\n", scope, ret->name);
+        cli_warn(cli, "the nodes that answer belong to cluster %s, not %s", scope, ret->name);
         ret->document = json_pack("{s:[]}", "members");
         ret->state = json_object();
         ret->quorum = true;
@@ -567,10 +567,14 @@ void cluster_close(struct cluster *c)
     memset(c, 0, sizeof(*c));
 }
 
+#define NO_QUORUM "no quorum: this is the last state known to %s"
+
 void cluster_say_quorum(const struct cli *cli, const struct cluster *c)
 {
-    if (!c->quorum)
-        fprintf(cli->io.err, "no quorum: this is the last state known to %s\n", c->base);
+    if (c->quorum)
+        return;
+    fprintf(cli->io.err, NO_QUORUM "\n", c->base);
+    result_warn(cli, NO_QUORUM, c->base);
 }
 
 int cluster_need_quorum(const struct cli *cli, const struct cluster *c)

@@ -175,10 +175,10 @@ void foreign_judge(const struct cli *cli, const char *base, const struct cluster
     if (!other || address->reported)
         return;
     address->reported = true;
-    fprintf(cli->io.err,
-            "Warning: ignoring %s: it belongs to another cluster, named %s. If that cluster was created by mistake, "
-            "run `pgquorum reset` on that host\n",
-            base, theirs->scope);
+    cli_warn(cli,
+             "ignoring %s: it belongs to another cluster, named %s. If that cluster was created by mistake, run "
+             "`pgquorum reset` on that host",
+             base, theirs->scope);
 }
 
 void foreign_probe_members(const struct cli *cli, const json_t *members)

@@ -67,7 +67,7 @@ int cluster_find_members(struct cli *cli, unsigned trailing, struct cluster *ret
         if (cluster_member(ret, args->texts[i]) != NULL)
             continue;
         suggest(ret, NULL, args->texts[i], hint);
-        fprintf(cli->io.err, "Warning: %s is not a member of cluster %s%s\n", args->texts[i], ret->name, hint);
+        cli_warn(cli, "%s is not a member of cluster %s%s", args->texts[i], ret->name, hint);
     }
     return 0;
 }

@@ -82,12 +82,14 @@ int members_confirm(const struct cli *cli, const json_t *members, const char *ac
 {
     char names[MEMBERS_MAX * (NAME_LEN + 2)];
     bool sure;
+    int rv;
 
     if (cli_flag(cli, "force"))
         return 0;
     members_names(members, names, sizeof(names));
-    if (prompt_confirm(cli, &sure, "Are you sure you want to %s members %s?", action, names) != 0)
-        return 1;
+    rv = prompt_confirm(cli, &sure, "Are you sure you want to %s members %s?", action, names);
+    if (rv != 0)
+        return rv;
     return sure ? 0 : cli_error(cli, "Aborted %s", action);
 }
 
@@ -98,8 +100,10 @@ int member_call(const struct cli *cli, const json_t *member, const char *method,
     char base[URL_LEN];
     bool answered = member_base(member, base) && cli_call(cli, base, method, path, body, timeout_ms, &call);
 
-    if (ret_code != NULL)
-        *ret_code = answered ? http_call_code(&call) : CODE_NONE;
+    if (ret_code != NULL && answered)
+        *ret_code = http_call_code(&call);
+    else if (ret_code != NULL)
+        *ret_code = call.sent ? CODE_OUTCOME_UNKNOWN : CODE_NONE;
     if (answered) {
         snprintf(ret_text, len, "%s", buf_cstr(&call.answer));
         return call.status;

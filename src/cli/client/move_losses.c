@@ -12,6 +12,7 @@
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
+#include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -22,6 +23,8 @@ enum {
     SLOTS_POLL_MS = 500,
     DATABASES_NAMED_MAX = 10,
 };
+
+#define NOT_INSPECTED "a change of the primary empties any unlogged tables. Not every database was inspected for them."
 
 static const char databases_sql[] = "SELECT datname FROM pg_database"
                                     " WHERE " DATABASE_IS_ORDINARY " ORDER BY oid";
@@ -103,24 +106,25 @@ static void warn_of_slots(const struct cli *cli, const struct cluster *c, bool w
 
         if (member == NULL)
             member = member_in(c, slot, passing);
-        if (member_flag(slot, "automatic") && member != NULL)
-            fprintf(cli->io.err,
-                    "Warning: a change of the primary to %s loses the replication slot %s, of which that member has no "
-                    "copy yet. `pgquorum slots` shows why.\n",
-                    member, name);
+        if (member_flag(slot, "automatic") && member != NULL) {
+            cli_warn(cli,
+                     "a change of the primary to %s loses the replication slot %s, of which that member has no copy "
+                     "yet. `pgquorum slots` shows why.",
+                     member, name);
+        }
     }
     EACH_PAIR(json_object_get(answer, "undeclared"), name, slot) {
         if (!member_flag(slot, "at_risk"))
             continue;
-        fprintf(cli->io.err,
-                "Warning: a change of the primary loses the replication slot %s, which is not declared. "
-                "`pgquorum doctor` shows the command that keeps it.\n",
-                name);
+        cli_warn(cli,
+                 "a change of the primary loses the replication slot %s, which is not declared. `pgquorum doctor` "
+                 "shows the command that keeps it.",
+                 name);
     }
 }
 
-/* Returns whether every database has answered. */
-static bool warn_of_tables(const struct cli *cli, const json_t *leader)
+/* Writes each warning to `fd`, with a zero byte at its end. Returns whether every database has answered. */
+static bool find_tables(const struct cli *cli, const json_t *leader, int fd)
 {
     conn_auto *conn = connect_as(cli->config, (struct login){.member = leader});
     result_auto *databases = sql_try(conn, SQL_WORDS(databases_sql));
@@ -137,20 +141,19 @@ static bool warn_of_tables(const struct cli *cli, const json_t *leader)
         if (count == 0)
             continue;
         if (found++ == DATABASES_NAMED_MAX) {
-            fputs("Warning: more databases have such tables.\n", cli->io.err);
+            dprintf(fd, "more databases have such tables.%c", '\0');
             return true;
         }
-        fprintf(cli->io.err,
-                "Warning: a change of the primary empties %" PRIu64 " unlogged table%s in database %s: %s%s\n", count,
-                count > 1 ? "s" : "", SQL_SHOWN(name), SQL_SHOWN(result_text(tables, 0, 1)), count > 3 ? ", ..." : "");
-        fflush(cli->io.err);
+        dprintf(fd, "a change of the primary empties %" PRIu64 " unlogged table%s in database %s: %s%s%c", count,
+                count > 1 ? "s" : "", SQL_SHOWN(name), SQL_SHOWN(result_text(tables, 0, 1)), count > 3 ? ", ..." : "",
+                '\0');
     }
     return complete;
 }
 
 /* The logins run in a child process. It can be ended at the deadline whatever it waits for, and it can become the
  * agent's user, while `reboot` must stay root. */
-static bool inspect_tables(const struct cli *cli, const json_t *leader)
+static bool inspect_tables(const struct cli *cli, const json_t *leader, int fd)
 {
     struct wait wait = wait_begin(cli, NULL, INSPECTION_MS, POLL_MS);
     int status = 0;
@@ -161,7 +164,7 @@ static bool inspect_tables(const struct cli *cli, const json_t *leader)
     if (child < 0)
         return false;
     if (child == 0) {
-        bool complete = become_agent_user(cli) == 0 && warn_of_tables(cli, leader);
+        bool complete = become_agent_user(cli) == 0 && find_tables(cli, leader, fd);
 
         fflush(cli->io.err);
         _exit(complete ? 0 : 1);
@@ -175,10 +178,22 @@ static bool inspect_tables(const struct cli *cli, const json_t *leader)
     return false;
 }
 
-static void warn_of_unknown_tables(const struct cli *cli)
+/* Returns whether the inspection is complete. */
+static bool warn_of_tables(const struct cli *cli, const json_t *leader)
 {
-    fputs("Note: a change of the primary empties any unlogged tables. Not every database was inspected for them.\n",
-          cli->io.err);
+    FILE *found = fdopen(memfd_create("unlogged tables", MFD_CLOEXEC), "r");
+    text_auto *line = NULL;
+    size_t size = 0;
+    bool complete;
+
+    if (found == NULL)
+        return false;
+    complete = inspect_tables(cli, leader, fileno(found));
+    rewind(found);
+    while (getdelim(&line, &size, '\0', found) > 0)
+        cli_warn(cli, "%s", line);
+    fclose(found);
+    return complete;
 }
 
 /* Without an inspection the note would come every time, so only a person gets it: scripts may read both streams. */
@@ -188,8 +203,10 @@ static void warn(const struct cli *cli, const struct cluster *c, bool planned)
         return;
     fflush(cli->io.out);
     warn_of_slots(cli, c, planned);
-    if (planned && superuser_known(cli) ? !inspect_tables(cli, cluster_leader(c)) : cli->terminal)
-        warn_of_unknown_tables(cli);
+    if (planned && superuser_known(cli) ? !warn_of_tables(cli, cluster_leader(c)) : cli->terminal) {
+        fputs("Note: " NOT_INSPECTED "\n", cli->io.err);
+        result_warn(cli, NOT_INSPECTED);
+    }
 }
 
 void move_losses_warn(const struct cli *cli, const struct cluster *c)

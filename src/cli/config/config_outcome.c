@@ -305,6 +305,31 @@ void config_outcome_print(const struct config_outcome *outcome, bool stored, boo
         cli_say(outcome->cli, "To restart the members: pgquorum restart --rolling --pending");
 }
 
+void config_outcome_record(const struct config_outcome *outcome, bool stored)
+{
+    const struct cli *cli = outcome->cli;
+
+    EACH_ITEM(outcome->changes, change) {
+        const char *path = member_text(change, "path"), *detail = member_text(change, "detail");
+        const char *result = label(outcome, change, stored);
+        json_t *names = json_array(), *row = json_pack("{s:s, s:s, s:o}", "path", path, "result", result, "members", names);
+
+        if (result_of(change) == RESULT_APPLIED && outcome->invalid)
+            json_add_text(row, "result", "not checked");
+        EACH_ITEM(json_object_get(change, "members"), member)
+            json_array_append(names, json_object_get(member, "name"));
+        json_add_text(row, "detail", detail);
+        json_array_append_new(result_list(cli, "settings"), row);
+        if (result_of(change) == RESULT_REFUSED)
+            result_fail(cli, "%s: %s: %s", result, path, detail);
+        else if (result_of(change) > RESULT_RESTART)
+            result_warn(cli, "%s: %s: %s", result, path, detail);
+    }
+    EACH_KEY(outcome->notes, line)
+        result_warn(cli, "%s", line);
+    json_add(cli->result, "restart_needed", json_boolean(any_is(outcome, RESULT_RESTART)));
+}
+
 void config_outcome_close(struct config_outcome *outcome)
 {
     json_decref(outcome->changes);

@@ -24,6 +24,8 @@ void config_outcome_confirm(struct config_outcome *outcome, uint64_t version);
 bool config_outcome_refused(const struct config_outcome *outcome);
 /* With `problems_only`, settings that take effect are left out. */
 void config_outcome_print(const struct config_outcome *outcome, bool stored, bool problems_only);
+/* Puts the same into the JSON result. */
+void config_outcome_record(const struct config_outcome *outcome, bool stored);
 void config_outcome_close(struct config_outcome *outcome);
 
 #endif

@@ -30,6 +30,7 @@ struct edit {
     struct http_call read; /* has the version */
     json_t *old, *config;
     struct buf before, after; /* what is shown */
+    bool records;             /* the outcome goes into the JSON result */
 };
 
 static void edit_close(struct edit *e)
@@ -192,7 +193,7 @@ static int pair_set(const struct cli *cli, json_t *config, const char *prefix, c
     equals++;
     if (equals[strspn(equals, " ")] != '\0' &&
         yaml_parse(equals, strlen(equals), &value, errmsg) != 0)
-        return cli_error(cli, "Invalid parameter setting %s: %s", pair, errmsg);
+        return cli_error(cli, "Invalid parameter setting %s: %s", cli_wants_result(cli) ? path : pair, errmsg);
     path_set(config, path, value, 0, false);
     return 0;
 }
@@ -357,6 +358,8 @@ static int config_put(const struct cli *cli, const struct cluster *c, const char
     int rv = 0;
 
     (void)cluster_call(cli, c, cluster_leader(c), empty ? "DELETE" : "PUT", path, body, CLI_CALL_MS, &call);
+    if (call.err != 0 ? call.sent : call.status == 200 || http_call_code(&call) == CODE_OUTCOME_UNKNOWN)
+        result_set_changed(cli, true);
     if (call.err != 0)
         rv = cli_error(cli, "Config modification %s: %s",
                        call.sent ? "may or may not have happened, check with show-config" : "failed",
@@ -371,7 +374,8 @@ static int config_put(const struct cli *cli, const struct cluster *c, const char
     return rv;
 }
 
-static int edit_store(const struct cli *cli, const char *etag, const json_t *config, struct config_outcome *outcome)
+static int edit_store(const struct cli *cli, const char *etag, const json_t *config, struct config_outcome *outcome,
+                      uint64_t *ret_version)
 {
     uint64_t version;
     bool sure = false;
@@ -379,6 +383,8 @@ static int edit_store(const struct cli *cli, const char *etag, const json_t *con
 
     if (!cli_flag(cli, "force")) {
         config_outcome_print(outcome, false, true);
+        if (cli_wants_result(cli))
+            return prompt_refuse(cli);
         if (reads_input(cli))
             return cli_say(cli, "Use --force option to apply changes");
         if (prompt_confirm(cli, &sure, "Apply these changes?") != 0)
@@ -389,6 +395,7 @@ static int edit_store(const struct cli *cli, const char *etag, const json_t *con
     rv = config_put(cli, outcome->cluster, etag, config, &version);
     if (rv != 0)
         return rv;
+    *ret_version = version;
     fflush(cli->io.out);
     config_outcome_confirm(outcome, version);
     config_outcome_print(outcome, true, cli_flag(cli, "quiet"));
@@ -403,11 +410,12 @@ static int edit_finish(struct edit *e)
     const struct cli *cli = e->cli;
     struct config_outcome outcome;
     bool dry_run = cli_flag(cli, "dry-run");
+    uint64_t version = 0; /* once it is stored */
     int rv = 0;
 
     if (e->before.failed || e->after.failed)
         fputs("The changes are not shown, because the configuration is too large as YAML.\n", cli->io.err);
-    else if (!cli_flag(cli, "quiet"))
+    else if (!cli_flag(cli, "quiet") && !cli_wants_result(cli)) /* a value may be a secret */
         changes_print(cli, buf_cstr(&e->before), buf_cstr(&e->after));
     config_outcome_predict(&outcome, cli, &e->cluster, e->old, e->config);
     if (dry_run || config_outcome_refused(&outcome))
@@ -419,17 +427,29 @@ static int edit_finish(struct edit *e)
     else if (dry_run)
         cli_say(cli, "Dry run: nothing was stored");
     else
-        rv = edit_store(cli, e->read.etag, e->config, &outcome);
+        rv = edit_store(cli, e->read.etag, e->config, &outcome, &version);
+    if (e->records)
+        config_outcome_record(&outcome, version != 0);
+    if (e->records && version != 0)
+        json_add(cli->result, "version", json_integer((json_int_t)version));
+    if (dry_run)
+        result_set_changed(cli, rv == 0);
     config_outcome_close(&outcome);
     return rv;
 }
 
 int edit_config_verb(struct cli *cli)
 {
-    edit_auto e = {.cli = cli};
+    edit_auto e = {.cli = cli, .records = true};
     char errmsg[ERRMSG_LEN];
-    int rv = edit_open(&e, true);
+    int rv;
 
+    json_add(cli->result, "dry_run", json_boolean(cli_flag(cli, "dry-run")));
+    json_add(cli->result, "restart_needed", json_false());
+    json_add(cli->result, "settings", json_array());
+    if (cli_wants_result(cli) && !edited_by_options(cli))
+        return cli_usage_error(cli, "--format json opens no editor: give --set, --pg, --apply, --replace or --restore.");
+    rv = edit_open(&e, true);
     if (rv != 0 || (rv = cluster_need_quorum(cli, &e.cluster)) != 0) /* before anybody edits in vain */
         return rv;
     if ((rv = edited_by_options(cli) ? options_apply(&e) : editor_run(&e)) != 0)

@@ -16,6 +16,9 @@
 enum { POLL_MS = 100,
        MEMBER_WAIT_MS = 15000 };
 
+#define CLIENTS_LOSE "Clients of %.*s will lose their connections, and need a new connection string."
+#define NOT_CONFIRMED "%s has not confirmed the change. It gets it when it is back; check with `pgquorum vip`"
+
 struct request {
     const char *site; /* NULL: all members */
     bool force;
@@ -43,10 +46,24 @@ static bool holds_vip(const json_t *member)
     return member_flag(json_object_get(member, "vip"), "held");
 }
 
+static void record_member(const struct cli *cli, const json_t *member, bool answers)
+{
+    json_t *row = json_pack("{s:s, s:b}", "name", member_text(member, "name"), "answers", answers);
+
+    if (answers) {
+        json_add(row, "held", json_boolean(holds_vip(member)));
+        json_add_text(row, "address", vip_text(member, "address"));
+        json_add_text(row, "interface", vip_text(member, "interface"));
+        json_add_text(row, "error", vip_text(member, "error"));
+    }
+    json_array_append_new(result_list(cli, "members"), row);
+}
+
 static void print_member(const struct cli *cli, const json_t *member)
 {
     const char *name = member_text(member, "name"), *address = vip_text(member, "address");
 
+    record_member(cli, member, !member_is(member, "state", "unreachable"));
     if (member_is(member, "state", "unreachable"))
         cli_say(cli, "  %s does not answer", name);
     else if (address[0] == '\0')
@@ -125,16 +142,19 @@ static int check_address(const struct cli *cli, const struct cluster *c, const s
 static int confirm_loss(const struct cli *cli, const struct request *r)
 {
     bool sure = r->force;
+    int rv = 0;
 
     EACH_ITEM(r->members, member) {
         const char *address = vip_text(member, "address");
 
         if (address[0] == '\0' || same_text(address, r->wanted))
             continue;
-        cli_say(cli, "Clients of %.*s will lose their connections, and need a new connection string.",
-                (int)strcspn(address, "/"), address);
-        if (!sure && prompt_confirm(cli, &sure, "%s the virtual IP?", r->host[0] != '\0' ? "Change" : "Remove") != 0)
-            return 1;
+        cli_say(cli, CLIENTS_LOSE, (int)strcspn(address, "/"), address);
+        result_warn(cli, CLIENTS_LOSE, (int)strcspn(address, "/"), address);
+        if (!sure)
+            rv = prompt_confirm(cli, &sure, "%s the virtual IP?", r->host[0] != '\0' ? "Change" : "Remove");
+        if (rv != 0)
+            return rv;
         return sure ? 0 : cli_error(cli, "nothing was changed");
     }
     return 0;
@@ -240,13 +260,16 @@ static bool follow_members(const struct cli *cli, const struct request *r)
         json_auto_t *result = await_result(cli, r, member);
 
         if (result == NULL) {
-            cli_say(cli, "  %s has not confirmed the change. It gets it when it is back; check with `pgquorum vip`",
-                    member_text(member, "name"));
+            cli_say(cli, "  " NOT_CONFIRMED, member_text(member, "name"));
+            result_warn(cli, NOT_CONFIRMED, member_text(member, "name"));
+            record_member(cli, member, false);
             continue;
         }
         print_member(cli, result);
-        if (has_failed(r, result))
+        if (has_failed(r, result)) {
+            result_fail(cli, "%s cannot use the virtual IP: %s", member_text(member, "name"), vip_text(result, "error"));
             return false;
+        }
     }
     return true;
 }
@@ -267,7 +290,10 @@ static int change(struct cli *cli, struct request *r)
     if (json_equal(r->before, r->after))
         return cli_error(cli, "the virtual IP is set, but does not work on every member");
     rv = config_change(cli, withdraw, r);
-    return rv != 0 ? rv : cli_error(cli, "the change was undone. Remove that cause, and repeat the command");
+    if (rv != 0)
+        return rv;
+    result_set_changed(cli, false);
+    return cli_error(cli, "the change was undone. Remove that cause, and repeat the command");
 }
 
 int vip_verb(struct cli *cli)

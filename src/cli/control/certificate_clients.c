@@ -113,12 +113,14 @@ int certificate_prepare_clients(const struct cli *cli, const struct cluster *c, 
     bool authority = changes_authority(former, list), names = changes_names(c, former, list), yes = false;
     FILE *err = cli->io.err;
     char both[PG_PATH_LEN];
+    int rv;
 
     if (!authority && !names)
         return 0;
     if (authority && write_both(cli, former, list, both) != 0)
         return 1;
-    fputs("Warning: this locks out clients that verify the server, unless you have prepared them.\n", err);
+    cli_warn(cli, "this locks out clients that verify the server, unless you have prepared them.");
+    json_add_text(cli->result, "both_ca_file", authority ? both : NULL);
     say_next(err, list);
     if (authority)
         fprintf(err, "  Give them this file, which has both the present and the next authority:\n    %s\n", both);
@@ -131,7 +133,8 @@ int certificate_prepare_clients(const struct cli *cli, const struct cluster *c, 
     fputs("  Open sessions, and clients with sslmode=require and no sslrootcert, are not affected.\n", err);
     if (cli_flag(cli, "force") || !prompt_possible(cli))
         return 0;
-    if (prompt_confirm(cli, &yes, "Are the clients prepared?") != 0)
-        return 1;
+    rv = prompt_confirm(cli, &yes, "Are the clients prepared?");
+    if (rv != 0)
+        return rv;
     return yes ? 0 : cli_error(cli, "nothing was changed. Repeat the command when the clients are prepared");
 }

@@ -78,7 +78,7 @@ struct change {
     const struct cli *cli;
     const struct cluster *cluster;
     const json_t *former, *list;
-    json_t *rows;             /* one for each server */
+    json_t *servers;          /* the result's field of that name */
     const char *late;         /* a member whose running server has yet to change; NULL none */
     char failure[ERRMSG_LEN]; /* of a handshake; "" none */
 };
@@ -110,11 +110,11 @@ static void observe_server(struct change *change, const json_t *member, bool poo
     }
     if (must_change && !changed)
         change->late = name;
-    json_array_append_new(change->rows,
-                          json_pack("[s, s, O?, s, o?]", name, server,
-                                    json_array_get(json_object_get(found, "names"), 0),
-                                    found != NULL ? member_text(found, "issuer") : "(no answer with TLS)",
-                                    found != NULL ? json_time(member_count(found, "expires") * 1000000, ' ') : NULL));
+    json_array_append_new(change->servers,
+                          json_pack("{s:s, s:s, s:O?, s:O?, s:o?}", "member", name, "server", server, "names",
+                                    json_object_get(found, "names"), "issuer", json_object_get(found, "issuer"),
+                                    "expires",
+                                    found != NULL ? json_time(member_count(found, "expires") * 1000000, 'T') : NULL));
 }
 
 /* Asks every server which certificate it presents. Each member tests its certificate before any switches, but a server
@@ -123,7 +123,7 @@ static void observe(struct change *change)
 {
     json_auto_t *report = cli_get_json(change->cli, change->cluster->base, "/findings");
 
-    json_array_clear(change->rows);
+    json_array_clear(change->servers);
     change->late = NULL;
     change->failure[0] = '\0';
     EACH_ITEM(cluster_members(change->cluster), member) {
@@ -154,19 +154,35 @@ static bool await_servers(struct change *change)
     return true;
 }
 
+static json_t *table_row(const json_t *server)
+{
+    const char *issuer = json_string_value(json_object_get(server, "issuer"));
+    char expires[NAME_LEN];
+
+    snprintf(expires, sizeof(expires), "%s", member_text(server, "expires"));
+    if (expires[0] != '\0')
+        expires[strlen("YYYY-MM-DD")] = ' ';
+    return json_pack("[s, s, O?, s, s?]", member_text(server, "member"), member_text(server, "server"),
+                     json_array_get(json_object_get(server, "names"), 0),
+                     issuer != NULL ? issuer : "(no answer with TLS)", expires[0] != '\0' ? expires : NULL);
+}
+
 static int show(const struct change *change)
 {
     static const struct column columns[] = {
         {.title = "Member"}, {.title = "Server"}, {.title = "First name"}, {.title = "Issuer"}, {.title = "Expires"}};
     const struct cli *cli = change->cli;
+    json_auto_t *rows = json_array();
 
-    table_print(cli->io.out, FORMAT_PRETTY, NULL, columns, LENGTH_OF(columns), change->rows);
+    EACH_ITEM(change->servers, server)
+        json_array_append_new(rows, table_row(server));
+    table_print(cli->io.out, FORMAT_PRETTY, NULL, columns, LENGTH_OF(columns), rows);
     EACH_ITEM(cluster_members(change->cluster), member) {
         if (change->list != NULL && member_count(member, "port") != 0 && entry_for(change->list, member) == NULL)
-            cli_say(cli, "Warning: " CERTIFICATE_NEEDED, member_text(member, "name"), member_text(member, "host"));
+            cli_say_warning(cli, CERTIFICATE_NEEDED, member_text(member, "name"), member_text(member, "host"));
     }
     if (change->failure[0] != '\0')
-        cli_say(cli, "Warning: %s", change->failure);
+        cli_say_warning(cli, "%s", change->failure);
     return change->late == NULL ? 0 : cli_error(cli, NOT_SHOWN, change->late);
 }
 
@@ -247,6 +263,7 @@ static int undo(const struct change *failed)
         return cli_error(back.cli, "%s. Install another certificate, or run `pgquorum certificate remove`",
                          failed->failure);
     }
+    result_set_changed(back.cli, false);
     return cli_error(back.cli, "the cluster keeps its former certificates: %s. " OTHER_KEY, failed->failure);
 }
 
@@ -256,6 +273,7 @@ static int make_change(struct change *change)
 
     if (differs && store(change->cli, change->list) != 0)
         return 1;
+    result_set_changed(change->cli, differs);
     if (!await_servers(change) && differs)
         return undo(change);
     return show(change);
@@ -265,9 +283,10 @@ int certificate_verb(struct cli *cli)
 {
     unsigned nr = cli->args.texts_nr;
     bool install = nr > 1 && same_text(cli->args.texts[0], "install");
-    json_auto_t *list = install ? json_array() : NULL, *former = NULL, *rows = json_array();
+    json_auto_t *list = install ? json_array() : NULL, *former = NULL;
     cluster_auto c = {0};
-    struct change change = {.cli = cli, .cluster = &c, .rows = rows};
+    struct change change = {.cli = cli, .cluster = &c};
+    char clients_file[PATH_MAX];
     int rv;
 
     if (!install && (cli_flag(cli, "name") || nr > 1 || (nr == 1 && !same_text(cli->args.texts[0], "remove"))))
@@ -275,6 +294,7 @@ int certificate_verb(struct cli *cli)
     rv = cluster_find(cli, NULL, &c);
     if (rv != 0)
         return rv;
+    change.servers = result_list(cli, "servers");
     observe(&change);
     if (nr == 0)
         return show(&change);
@@ -295,7 +315,11 @@ int certificate_verb(struct cli *cli)
         return rv;
     cli_say(cli, "A member that is down follows when it returns. Clients and standby clusters that verify the server "
                  "must trust the root of these issuers.");
-    if (install)
-        cli_say(cli, "It is in %s.", managed_clients_file(cli->config, (char[PATH_MAX]){0}));
+    if (install) {
+        const char *path = managed_clients_file(cli->config, clients_file);
+
+        cli_say(cli, "It is in %s.", path);
+        json_add_text(cli->result, "ca_file", path);
+    }
     return 0;
 }

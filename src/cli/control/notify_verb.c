@@ -17,6 +17,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 /* The wait for a test allows for four deliveries, because mail goes to one recipient after another. */
 enum { POLL_MS = 20,
@@ -57,6 +58,7 @@ static void show_failures(const struct cli *cli, json_t *reports, const char *ch
 
         if (channel_problem(report)[0] != 0) {
             show_failure(cli, "FAILING", name, report, channel_problem(report));
+            result_warn(cli, "%s is failing on %s: %s", channel, name, channel_problem(report));
             shown = true;
         }
         if (member_count(report, "error_us") > member_count(last, "error_us")) {
@@ -68,18 +70,28 @@ static void show_failures(const struct cli *cli, json_t *reports, const char *ch
         show_failure(cli, "last failure", member, last, member_text(last, "error"));
 }
 
+/* The settings in the secret with this ID; NULL if this member does not have it. */
+static json_t *settings_load(const struct cli *cli, const char *id)
+{
+    json_auto_t *file = id[0] != 0 ? secret_load(cli->config->raft.data_dir, id) : NULL;
+
+    return json_from_text(member_text(file, "text"));
+}
+
 static int show(const struct cli *cli, const json_t *section)
 {
     json_auto_t *reports = ask(cli, "GET", "/notify", NULL);
 
     for (enum channel_kind kind = 0; kind < CHANNELS && reports != NULL; kind++) {
         const char *id = member_text(section, channel_names[kind]);
-        json_auto_t *file = id[0] != 0 ? secret_load(cli->config->raft.data_dir, id) : NULL;
-        json_auto_t *secret = json_from_text(member_text(file, "text"));
+        json_auto_t *secret = settings_load(cli, id);
 
         cli_say(cli, "%-10s %s", channel_names[kind],
                 id[0] == 0 ? "off" : secret != NULL ? member_text(secret, "shown")
                                                     : "on, but this member does not have its secret");
+        json_array_append_new(result_list(cli, "channels"),
+                              json_pack("{s:s, s:b, s:O?}", "name", channel_names[kind], "on", id[0] != 0, "target",
+                                        json_object_get(secret, "shown")));
         show_failures(cli, reports, channel_names[kind]);
     }
     return reports == NULL;
@@ -113,6 +125,7 @@ static int test(const struct cli *cli, const char *channel, const char *candidat
         if (member_flag(report, "test_failed"))
             return cli_error(cli, "%s: %s the test failed: %s", channel, state, member_text(report, "error"));
         cli_say(cli, "%s: the test was delivered by %s", channel, cli->config->name);
+        json_array_append_new(result_list(cli, "delivered"), json_string(channel));
         return 0;
     } while (wait_again(&wait));
     return cli_error(cli, "%s: %s the test has not ended; see `pgquorum notify` later", channel, state);
@@ -169,11 +182,20 @@ static bool is_address(const char *text)
     return is_word(text, "<>,;\"") && strchr(text + 1, '@') != NULL;
 }
 
+/* A pipe may still supply the secret if nothing is to be asked. */
+static int need_input(const struct cli *cli, const char *what)
+{
+    if (!cli_wants_result(cli) || !isatty(fileno(cli->io.in)))
+        return 0;
+    return cli_usage_error(cli, "--format json asks nothing: give the %s on the standard input.", what);
+}
+
 static int describe_mail(const struct cli *cli, json_t *secret)
 {
     const char *user = cli_text(cli, "user"), *server = cli_text(cli, "server"), *from = cli_text(cli, "from");
     json_auto_t *to = json_array();
     text_auto *password = NULL;
+    int rv;
 
     for (unsigned i = 1; i < cli->args.texts_nr; i++) {
         if (!is_address(cli->args.texts[i]))
@@ -191,6 +213,9 @@ static int describe_mail(const struct cli *cli, json_t *secret)
              json_sprintf("to %s%s through %s", cli->args.texts[1], json_array_size(to) > 1 ? " ..." : "", server));
     if (user == NULL)
         return 0;
+    rv = need_input(cli, "password");
+    if (rv != 0)
+        return rv;
     password = cli_ask_secret(cli, "Password: ", cli->io.err);
     json_add(secret, "login", password != NULL && password[0] != 0 ? json_sprintf("%s:%s", user, password) : NULL);
     return json_given(secret, "login") != NULL ? 0 : cli_error(cli, "expected a password on the standard input");
@@ -211,9 +236,13 @@ static int describe_command(const struct cli *cli, json_t *secret)
 static int describe_url(const struct cli *cli, json_t *secret)
 {
     text_auto *url = NULL;
+    int rv;
 
     if (cli->args.texts_nr != 1)
         return cli_usage_error(cli, "A URL is a secret: give it at the prompt or on the standard input.");
+    rv = need_input(cli, "URL");
+    if (rv != 0)
+        return rv;
     url = cli_ask_secret(cli, "URL: ", cli->io.err);
     if (url != NULL) { /* a pasted URL may end in blanks */
         size_t len = strlen(url);
@@ -236,17 +265,30 @@ static json_t *store(const struct cli *cli, enum channel_kind kind, const char *
 }
 
 /* A first set-up is stored even if its test fails, since the cause may pass. A replacement is tested first. */
-static int switch_to(const struct cli *cli, enum channel_kind kind, const char *id)
+static int switch_to(const struct cli *cli, enum channel_kind kind, const char *id, const json_t *secret)
 {
     json_auto_t *before = ask(cli, "GET", "/config", NULL), *after = NULL;
-    bool replaces = json_given(json_object_get(before, "notify"), channel_names[kind]) != NULL;
+    const char *former_id = member_text(json_object_get(before, "notify"), channel_names[kind]);
+    json_auto_t *former = settings_load(cli, former_id);
+    bool replaces = former_id[0] != 0;
 
     if (before == NULL || (replaces && test(cli, channel_names[kind], id) != 0))
         return 1;
     after = store(cli, kind, id);
     if (after == NULL)
         return 1;
+    result_set_changed(cli, !json_equal(former, secret));
     return replaces ? 0 : test(cli, channel_names[kind], "");
+}
+
+static int turn_off(const struct cli *cli, enum channel_kind kind, const json_t *section)
+{
+    json_auto_t *after = store(cli, kind, NULL);
+
+    if (after == NULL)
+        return 1;
+    result_set_changed(cli, json_given(section, channel_names[kind]) != NULL);
+    return show(cli, json_object_get(after, "notify"));
 }
 
 static int set_up(const struct cli *cli, enum channel_kind kind)
@@ -270,7 +312,7 @@ static int set_up(const struct cli *cli, enum channel_kind kind)
     text = json_dumps(secret, JSON_COMPACT);
     rv = cli_secret_add(cli, channel_names[kind], text, SECRET_EVERY_WITNESS, id);
     free(text);
-    return rv != 0 ? rv : switch_to(cli, kind, id);
+    return rv != 0 ? rv : switch_to(cli, kind, id, secret);
 }
 
 int notify_verb(struct cli *cli)
@@ -295,9 +337,11 @@ int notify_verb(struct cli *cli)
         return cli_error(cli, "%s", errmsg);
     if (kind < CHANNELS && !off)
         return set_up(cli, kind);
-    config = off ? store(cli, kind, NULL) : ask(cli, "GET", "/config", NULL);
+    config = ask(cli, "GET", "/config", NULL);
     if (config == NULL)
         return 1;
+    if (off)
+        return turn_off(cli, kind, json_object_get(config, "notify"));
     if (testing)
         return test_all(cli, json_object_get(config, "notify"));
     return show(cli, json_object_get(config, "notify"));

@@ -145,6 +145,16 @@ int procedure_run(const struct cli *cli, const struct cluster *c, const char *ki
     return procedure_run_for(cli, c, kind, arguments, stopped, NULL);
 }
 
+int procedure_run_with_log(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments,
+                           const char *stopped)
+{
+    json_auto_t *last = NULL;
+    int rv = procedure_run_for(cli, c, kind, arguments, stopped, &last);
+
+    json_object_set(cli->result, "log", json_object_get(last, "log"));
+    return rv;
+}
+
 int procedure_run_for(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments,
                       const char *stopped, json_t **ret_last)
 {
@@ -169,6 +179,8 @@ int procedure_run_for(const struct cli *cli, const struct cluster *c, const char
     end = procedure_follow(cli, c, member_count(answer, "id"), ret_last);
     if (end == OUTCOME_STOPPED)
         cli_error(cli, "%s", stopped);
+    if (end == OUTCOME_LOST)
+        result_set_changed(cli, true);
     return end != OUTCOME_SUCCEEDED;
 }
 

@@ -90,6 +90,8 @@ static bool streams_again(const struct cli *cli, const json_t *member)
         if (!step.changed)
             (void)wait_again(&wait);
     }
+    if (p.state != PROCEDURE_SUCCEEDED)
+        result_fail(cli, "%s does not stream again after its restart", member_text(member, "name"));
     member_status_close(&status);
     state_procedure_close(&p);
     return p.state == PROCEDURE_SUCCEEDED;
@@ -106,12 +108,17 @@ bool restart_request(const struct cli *cli, const json_t *member, const char *bo
 {
     const char *name = member_text(member, "name");
     char text[CLI_TEXT_LEN];
-    int status = member_call(cli, member, "POST", "/restart", body, RESTART_MS, text, sizeof(text), ret_code);
+    enum text_code code;
+    int status = member_call(cli, member, "POST", "/restart", body, RESTART_MS, text, sizeof(text), &code);
 
+    if (ret_code != NULL)
+        *ret_code = code;
+    if (status == wanted || code == CODE_OUTCOME_UNKNOWN)
+        result_set_changed(cli, true);
     if (status == 409)
-        cli_say(cli, "Failed: another restart is already scheduled on member %s", name);
+        cli_say_failure(cli, "Failed: another restart is already scheduled on member %s", name);
     else if (status != wanted)
-        cli_say(cli, "Failed: restart for member %s, status code=%d, (%s)", name, status, text);
+        cli_say_failure(cli, "Failed: restart for member %s, status code=%d, (%s)", name, status, text);
     return status == wanted;
 }
 
@@ -153,7 +160,7 @@ int restart_in_turn(const struct cli *cli, const json_t *members, const char *bo
     }
     members_names(queue, names, sizeof(names));
     if (json_array_size(queue) > 0)
-        cli_say(cli, "Stopped at the first failure; not restarted: %s", names);
+        cli_say_failure(cli, "Stopped at the first failure; not restarted: %s", names);
     return rv;
 }
 
@@ -181,5 +188,5 @@ int restart_rolling(const struct cli *cli, const struct cluster *cluster, const 
         json_array_append(names, json_object_get(member, "name"));
     arguments = json_pack("{s:o, s:b, s:i, s:s*}", "members", names, "pending", cli_flag(cli, "pending"), "older_than",
                           version_number(version), "timeout", cli_text(cli, "timeout"));
-    return procedure_run(cli, cluster, PROCEDURE_ROLLING_RESTART, arguments, stopped);
+    return procedure_run_with_log(cli, cluster, PROCEDURE_ROLLING_RESTART, arguments, stopped);
 }

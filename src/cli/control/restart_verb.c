@@ -5,6 +5,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "restart_sequence.h"
+#include "restarted.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -51,7 +52,7 @@ static int restart_confirm(const struct cli *cli, const json_t *members, const c
                             scheduled);
     }
     if (rv != 0)
-        return 1;
+        return rv;
     return sure ? 0 : cli_error(cli, "Aborted scheduled restart");
 }
 
@@ -87,10 +88,11 @@ static char *restart_body(const struct cli *cli, const char *scheduled, const ch
 
 static int restart_schedule(const struct cli *cli, const json_t *member, const char *body)
 {
-    if (cli_flag(cli, "force") && restart_is_scheduled(member))
-        (void)restart_flush(cli, member);
+    if (cli_flag(cli, "force") && restart_is_scheduled(member) && restart_flush(cli, member))
+        result_set_changed(cli, true);
     if (!restart_request(cli, member, body, 202, NULL))
         return 1;
+    json_array_append(result_list(cli, "scheduled"), json_object_get(member, "name"));
     cli_say(cli, "Success: restart scheduled on member %s", member_text(member, "name"));
     return 0;
 }
@@ -137,6 +139,7 @@ static int restart_members(const struct cli *cli, const struct cluster *c, json_
     body = restart_body(cli, scheduled, version);
     if (scheduled[0] == '\0')
         return restart_in_turn(cli, members, body);
+    json_add_text(cli->result, "scheduled_at", scheduled);
     EACH_ITEM(members, member)
         rv |= restart_schedule(cli, member, body);
     return rv;
@@ -162,7 +165,7 @@ int restart_verb(struct cli *cli)
 {
     bool rolling = cli_flag(cli, "rolling");
     cluster_auto c = {0};
-    json_auto_t *members = NULL;
+    json_auto_t *members = NULL, *starts = NULL;
     const char *role;
     int rv = role_get(cli, "any", &role);
 
@@ -174,5 +177,8 @@ int restart_verb(struct cli *cli)
         rv = witnesses_leave(cli, members);
     if (rv != 0)
         return rv;
-    return rolling ? rolling_members(cli, &c, members) : restart_members(cli, &c, members);
+    starts = server_starts(cli, &c);
+    rv = rolling ? rolling_members(cli, &c, members) : restart_members(cli, &c, members);
+    restarted_report(cli, &c, starts);
+    return rv;
 }

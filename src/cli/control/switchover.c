@@ -2,6 +2,7 @@
 #include "cli/internal.h"
 #include "cli/wait.h"
 #include "pgquorum/agent/procedures/procedure.h"
+#include "restarted.h"
 
 #include <string.h>
 
@@ -9,6 +10,9 @@
 
 enum { REJOIN_MS = 5000,
        REJOIN_POLL_MS = 100 };
+
+#define COMMITS_WAIT "No other standby streams, so commits then wait until %s is back as a standby."
+#define NOT_REJOINED "%s has not yet rejoined as a standby; `pgquorum list` shows its progress."
 
 struct order {
     bool failover;
@@ -99,7 +103,7 @@ static bool warn_of_data_loss(const struct cli *cli, const struct cluster *c, co
     bool risk = !json_is_true(json_object_get(row, "has_all_commits"));
 
     if (risk)
-        cli_say(cli, "Warning: %s may lack acknowledged commits, and a failover can lose them.", o->candidate);
+        cli_say_warning(cli, "%s may lack acknowledged commits, and a failover can lose them.", o->candidate);
     if (risk && lag > 0)
         cli_say(cli, "It is %lld bytes behind the leader's last known position.", (long long)lag);
     if (risk && member_text(row, "obstacle")[0] != '\0')
@@ -117,8 +121,8 @@ static void warn_of_candidates(const struct cli *cli, const struct cluster *c, c
         if (cause[0] == '\0' && json_given(member, "damaged_pages") != NULL)
             cause = "it has damaged pages";
         if (cause[0] != '\0' && (any ? member_may_lead(member) : strcmp(name, o->candidate) == 0))
-            cli_say(cli, "Warning: %s cannot serve the data correctly: %s.%s", name, cause,
-                    any ? " It takes over if no other standby can." : "");
+            cli_say_warning(cli, "%s cannot serve the data correctly: %s.%s", name, cause,
+                            any ? " It takes over if no other standby can." : "");
     }
 }
 
@@ -126,12 +130,14 @@ static void warn_of_candidates(const struct cli *cli, const struct cluster *c, c
 static int order_data_loss(const struct cli *cli, const struct cluster *c, const struct order *o)
 {
     bool asynchronous = strcmp(member_text(cluster_member(c, o->candidate), "role"), "replica") == 0, sure;
+    int rv;
 
     if (!o->failover || !warn_of_data_loss(cli, c, o) || forced(cli) || !json_is_object(json_object_get(c->state, "sync")))
         return 0;
-    if (prompt_confirm(cli, &sure, "Are you sure you want to failover to the %s node %s?",
-                       asynchronous ? "asynchronous" : "possibly lagging", o->candidate) != 0)
-        return 1;
+    rv = prompt_confirm(cli, &sure, "Are you sure you want to failover to the %s node %s?",
+                        asynchronous ? "asynchronous" : "possibly lagging", o->candidate);
+    if (rv != 0)
+        return rv;
     return sure ? 0 : cli_error(cli, "Aborting failover");
 }
 
@@ -140,24 +146,27 @@ static void announce_wait(const struct cli *cli, const struct cluster *c)
     json_auto_t *explained = cli_get_json(cli, c->base, "/explain");
     const json_t *replication = json_object_get(explained, "replication");
 
-    if (member_flag(replication, "needs_standby") && member_count(replication, "streaming") == 1)
-        cli_say(cli, "No other standby streams, so commits then wait until %s is back as a standby.",
-                member_text(cluster_leader(c), "name"));
+    if (member_flag(replication, "needs_standby") && member_count(replication, "streaming") == 1) {
+        cli_say(cli, COMMITS_WAIT, member_text(cluster_leader(c), "name"));
+        result_warn(cli, COMMITS_WAIT, member_text(cluster_leader(c), "name"));
+    }
 }
 
 static int order_confirm(const struct cli *cli, const struct cluster *c, const struct order *o)
 {
     const json_t *leader = cluster_leader(c);
     bool scheduled = o->scheduled[0] != '\0', sure;
+    int rv;
 
     if (forced(cli))
         return 0;
-    if (prompt_confirm(cli, &sure, "Are you sure you want to %s%s%s cluster %s%s%s%s%s?",
-                       scheduled ? "schedule " : "", o->action, scheduled ? " of" : "", c->name,
-                       scheduled ? " at " : "", o->scheduled,
-                       leader != NULL ? ", demoting current leader " : "",
-                       leader != NULL ? member_text(leader, "name") : "") != 0)
-        return 1;
+    rv = prompt_confirm(cli, &sure, "Are you sure you want to %s%s%s cluster %s%s%s%s%s?",
+                        scheduled ? "schedule " : "", o->action, scheduled ? " of" : "", c->name,
+                        scheduled ? " at " : "", o->scheduled,
+                        leader != NULL ? ", demoting current leader " : "",
+                        leader != NULL ? member_text(leader, "name") : "");
+    if (rv != 0)
+        return rv;
     return sure ? 0 : cli_error(cli, "Aborting %s%s", scheduled ? "scheduled " : "", o->action);
 }
 
@@ -222,20 +231,23 @@ static int order_send(const struct cli *cli, const struct cluster *c, const stru
     (void)cluster_call(cli, c, leader, "POST", o->failover ? "/failover" : "/switchover", body,
                        order_timeout_ms(c), &call);
     if (call.err != 0 && call.sent) {
+        result_set_changed(cli, true);
         rv = cli_error(cli, "%s result unknown, details: %s; check the member list before repeating",
                        title_case(o), call.errmsg);
     } else if (call.err != 0) {
         rv = cli_error(cli, "%s was not requested: no node accepts the request: %s", title_case(o),
                        call.errmsg);
     } else if (call.status == 200 || call.status == 202) {
+        result_set_changed(cli, true);
+        json_add_text(cli->result, "scheduled_at", o->scheduled);
         cli_timestamp(cli, 5, stamp, sizeof(stamp));
         cli_say(cli, "%s %s", stamp, buf_cstr(&call.answer));
     } else {
         bool unknown = http_call_code(&call) == CODE_IN_PROGRESS || http_call_code(&call) == CODE_OUTCOME_UNKNOWN;
 
-        cli_say(cli, "%s %s, details: %d, %s", title_case(o), unknown ? "result unknown" : "failed",
-                call.status, buf_cstr(&call.answer));
-        rv = 1;
+        result_set_changed(cli, unknown || (o->failover && call.status == 503)); /* that has moved the lock */
+        rv = cli_say_failure(cli, "%s %s, details: %d, %s", title_case(o), unknown ? "result unknown" : "failed",
+                             call.status, buf_cstr(&call.answer));
     }
     return rv;
 }
@@ -244,15 +256,18 @@ static int order_site(const struct cli *cli, const struct cluster *c, struct ord
 {
     json_auto_t *arguments =
         json_pack("{s:s, s:s*}", "site", cli_text(cli, "site"), "candidate", cli_text(cli, "candidate"));
+    int rv;
 
     if (arguments == NULL)
         return cli_usage_error(cli, "The names of sites and members are UTF-8.");
     if (cli_text(cli, "scheduled") != NULL)
         return cli_usage_error(cli, "A switchover to a site cannot be scheduled.");
     move_losses_warn(cli, c);
-    if (order_confirm(cli, c, o) != 0)
-        return 1;
-    return procedure_run(cli, c, PROCEDURE_SITE_SWITCHOVER, arguments, "the switchover to the site is not complete");
+    rv = order_confirm(cli, c, o);
+    if (rv != 0)
+        return rv;
+    return procedure_run_with_log(cli, c, PROCEDURE_SITE_SWITCHOVER, arguments,
+                                  "the switchover to the site is not complete");
 }
 
 static int order_member(const struct cli *cli, const struct cluster *c, struct order *o)
@@ -268,9 +283,9 @@ static int order_member(const struct cli *cli, const struct cluster *c, struct o
         move_losses_warn(cli, c);
     if (!o->failover)
         announce_wait(cli, c);
-    if (order_data_loss(cli, c, o) != 0)
-        return 1;
-    rv = o->failover ? 0 : when_ask(cli, c, "switchover", o->scheduled, sizeof(o->scheduled));
+    rv = order_data_loss(cli, c, o);
+    if (rv == 0 && !o->failover)
+        rv = when_ask(cli, c, "switchover", o->scheduled, sizeof(o->scheduled));
     if (rv == 0)
         rv = order_confirm(cli, c, o);
     return rv == 0 ? order_send(cli, c, o) : rv;
@@ -300,8 +315,11 @@ static int show_outcome(struct cli *cli, const char *name, const struct order *o
     if (rv != 0)
         return rv;
     cluster_print(cli, &c, FORMAT_PRETTY, false);
-    if (is_rejoining(&c, o))
-        cli_say(cli, "%s has not yet rejoined as a standby; `pgquorum list` shows its progress.", o->leader);
+    json_add_text(cli->result, "leader", member_text(cluster_leader(&c), "name"));
+    if (is_rejoining(&c, o)) {
+        cli_say(cli, NOT_REJOINED, o->leader);
+        result_warn(cli, NOT_REJOINED, o->leader);
+    }
     return 0;
 }
 
@@ -310,6 +328,7 @@ static int order_run(struct cli *cli, bool failover)
     const char *name = cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL;
     struct order order = {.failover = failover, .action = failover ? "failover" : "switchover"};
     cluster_auto c = {0};
+    json_auto_t *starts = NULL;
     int rv = cluster_find(cli, name, &c);
 
     if (rv != 0)
@@ -319,9 +338,17 @@ static int order_run(struct cli *cli, bool failover)
     rv = cluster_need_quorum(cli, &c);
     if (rv == 0)
         rv = order_leader(cli, &c, &order);
+    if (rv != 0)
+        return rv;
+    json_add_text(cli->result, "former_leader", member_text(cluster_leader(&c), "name"));
+    if (!failover) /* that waits for no member */
+        starts = server_starts(cli, &c);
+    rv = !failover && cli_text(cli, "site") != NULL ? order_site(cli, &c, &order) : order_member(cli, &c, &order);
     if (rv == 0)
-        rv = !failover && cli_text(cli, "site") != NULL ? order_site(cli, &c, &order) : order_member(cli, &c, &order);
-    return rv == 0 ? show_outcome(cli, name, &order) : rv;
+        rv = show_outcome(cli, name, &order);
+    if (!failover)
+        restarted_report(cli, &c, starts);
+    return rv;
 }
 
 int switchover_verb(struct cli *cli)

@@ -1,6 +1,8 @@
 #ifndef PGQUORUM_CLI_SETUP_OPTIONS_H
 #define PGQUORUM_CLI_SETUP_OPTIONS_H
 
+#include "cli/output.h"
+
 /* The options that setup_open() reads, for the tables of `init` and `join` in verbs.c. */
 
 /* clang-format off */
@@ -20,7 +22,7 @@
     {0, "stop-existing", NULL, "Stop the PostgreSQL server that is in the way, without asking; its data is kept"},     \
     {0, "no-start", NULL, "Write the files and print the command that starts the agent"},                              \
     {0, "timeout", "SECONDS", "Stop waiting after this long without progress; default 120"},                           \
-    {'f', "format", "FORMAT", "Output format: pretty or json"}
+    RESULT_OPTION
 /* clang-format on */
 
 #endif

@@ -1,4 +1,4 @@
-/* Begins and ends a command that sets up this host (setup.h): reads the flags, finds the agent's user, and prints the
+/* Begins and ends a command that sets up this host (setup.h): reads the flags, finds the agent's user, and completes the
  * JSON result. If an earlier run has written the configuration file, the values come from there and no flag may
  * contradict them. That makes the commands safe to repeat. */
 #include "account.h"
@@ -96,13 +96,9 @@ static int read_names(struct setup *s)
 
 static int read_flags(struct setup *s)
 {
-    const char *format = cli_text(s->cli, "format");
     int timeout_s = DEFAULT_TIMEOUT_S, rv;
     char *slash;
 
-    s->json = same_text(format, "json");
-    if (format != NULL && !s->json && strcmp(format, "pretty") != 0)
-        return setup_fail(s, SETUP_USAGE, "--format: expected pretty or json, not '%s'", format);
     rv = number_flag(s, "port", PORT_MAX, &s->port);
     if (rv == 0)
         rv = number_flag(s, "raft-port", PORT_MAX, &s->raft_port);
@@ -328,7 +324,8 @@ int setup_open(struct setup *s, struct cli *cli, const char *command)
 
     *s = (struct setup){.cli = cli,
                         .command = command,
-                        .result = json_pack("{s:[]}", "warnings"),
+                        .json = cli_wants_result(cli),
+                        .result = cli->result,
                         .lock_fd = -1,
                         .port = DEFAULT_PORT,
                         .pgbouncer_port = PGBOUNCER_PORT,
@@ -345,19 +342,13 @@ int setup_open(struct setup *s, struct cli *cli, const char *command)
 
 int setup_close(struct setup *s, int exit_code)
 {
-    json_object_set_new(s->result, "ok", json_boolean(exit_code == 0));
-    json_object_set_new(s->result, "changed", json_boolean(s->changed));
+    result_set_changed(s->cli, s->changed);
     if (s->changed || s->resumed) {
         json_object_set_new(s->result, "running", json_boolean(s->running));
         json_object_set_new(s->result, "config_file", json_string(s->file));
         json_object_set_new(s->result, "name", json_string(s->name));
         json_object_set_new(s->result, "address", json_string(s->address));
     }
-    if (s->json) {
-        json_dumpf(s->result, s->cli->io.out, JSON_INDENT(2) | JSON_SORT_KEYS);
-        fputc('\n', s->cli->io.out);
-    }
-    json_decref(s->result);
     json_decref(s->own);
     if (s->lock_fd >= 0)
         close(s->lock_fd);

@@ -22,8 +22,8 @@
 enum setup_exit {
     SETUP_FAILED = 1,
     SETUP_USAGE = 2,
-    SETUP_UNDECIDED = 3, /* there is no terminal to ask on, and the message names the flag; nothing was changed */
-    SETUP_TIMEOUT = 4,   /* the node is configured but not ready yet; repeat the command */
+    SETUP_UNDECIDED = CLI_UNDECIDED, /* there is no terminal to ask on, and the message names the flag */
+    SETUP_TIMEOUT = 4,               /* the node is configured but not ready yet; repeat the command */
 };
 
 enum { SETUP_PATH_LEN = 400,
@@ -80,8 +80,7 @@ struct setup {
 /* Reads SETUP_OPTIONS and -c. Fails if the file exists and neither `init` nor `join` wrote it, or if a flag contradicts
  * it. Call setup_close whatever it returns. */
 int setup_open(struct setup *s, struct cli *cli, const char *command);
-/* With `--format json` prints the result, which has "ok", "changed", "warnings" and, after a failure, "error". Returns
- * exit_code. */
+/* Adds "changed" and this host's fields to the result. Returns exit_code. */
 int setup_close(struct setup *s, int exit_code);
 
 /* ---- output.c ---- */

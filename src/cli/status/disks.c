@@ -71,6 +71,10 @@ static void print_disk(const struct cli *cli, const json_t *member)
     free_bytes = member_count(disk, "free_bytes");
     if (size == 0)
         return;
+    json_array_append_new(result_list(cli, "disks"),
+                          json_pack("{s:s, s:I, s:I, s:O?}", "member", member_text(member, "name"), "size_bytes",
+                                    (json_int_t)size, "free_bytes", (json_int_t)free_bytes, "full_in_seconds",
+                                    json_given(disk, "full_in_seconds")));
     describe_trend(disk, trend, sizeof(trend));
     cli_say(cli, "Disk of %s: %.0f%% used, %s free; %s", member_text(member, "name"),
             100 - 100 * (double)free_bytes / (double)size, size_in_words(free_bytes, free_text), trend);

@@ -220,6 +220,7 @@ static void list_imports(const struct cli *cli, const struct cluster *c, const s
     if (leader != NULL && cli->config->postgresql.superuser.username != NULL)
         primary = connect_as(cli->config, (struct login){.member = leader});
     imports = imports_describe(primary, c);
+    json_object_set(cli->result, "imports", imports);
     if (imports == NULL)
         buf_printf(out, "%sImport: %s", out->len > 0 ? "\n" : "", found->what);
     EACH_ITEM(imports, each)
@@ -234,6 +235,7 @@ static void print_route(const struct cli *cli, const struct cluster *c, enum con
     buf_auto addresses = {.max = ADDRESSES_MAX};
 
     connection_write_addresses(cli, c, &(struct connection){.driver = FOR_ANY, .route = route}, &addresses);
+    json_add_text(cli->result, route == VIA_PGBOUNCER ? "pgbouncer_addresses" : "addresses", buf_cstr(&addresses));
     if (addresses.len > 0)
         cli_say(cli, "Clients connect to: %s (%s)", buf_cstr(&addresses), remarks[route]);
 }
@@ -264,6 +266,42 @@ static void print_status(const struct cli *cli, const struct cluster *c, const s
         cli_say(cli, "Last backup: none by pgquorum; run `pgquorum backup %s`", backups != NULL ? "now" : "setup");
 }
 
+static void record_member(const struct cli *cli, const json_t *member)
+{
+    static const char *const fields[] = {"name", "role", "state", "host", "port", "site", "timeline", "lag"};
+    json_t *row = json_pack("{s:b}", "pending_restart", member_flag(member, "pending_restart"));
+
+    EACH_OF(fields, LENGTH_OF(fields), field)
+        json_object_set(row, *field, json_given(member, *field));
+    json_array_append_new(result_list(cli, "members"), row);
+}
+
+/* `j` still has the notes. A finding's quote is left out, since it may hold a row's values. */
+static void record_status(const struct cli *cli, const struct cluster *c, const struct judgement *j)
+{
+    const json_t *backups = json_given(c->document, "backups");
+    json_t *findings = result_list(cli, "findings");
+    enum finding_level level = judgement_level(j);
+
+    json_add_text(cli->result, "scope", c->name);
+    json_add_text(cli->result, "health", level > FINDING_NOTE ? finding_level_name(level) : "healthy");
+    json_add_text(cli->result, "leader", member_text(cluster_leader(c), "name"));
+    json_add_text(cli->result, "last_backup", member_text(backups, "last_backup"));
+    json_add_text(cli->result, "repository", member_text(backups, "repository"));
+    EACH_ITEM(cluster_members(c), member)
+        record_member(cli, member);
+    EACH_OF(j->list, j->nr, f) {
+        json_array_append_new(findings, json_pack("{s:s, s:s, s:s?, s:s, s:s, s:s}", "level",
+                                                  finding_level_name(f->level), "code", f->code, "member",
+                                                  f->member[0] != '\0' ? f->member : NULL, "what", f->what, "advice",
+                                                  f->advice, "runbook", f->runbook));
+        if (f->level == FINDING_WRONG)
+            result_fail(cli, "%s", f->what);
+        else if (f->level == FINDING_RISK)
+            result_warn(cli, "%s", f->what);
+    }
+}
+
 static int report(struct cli *cli, struct cluster *c)
 {
     struct doctor d = {.cli = cli, .cluster = c};
@@ -286,8 +324,10 @@ static int report(struct cli *cli, struct cluster *c)
     check_own_file(&d);
     judgement_sort(&d.judgement);
     list_kept_data(&d.judgement, &more);
-    if (status)
+    if (status) {
         list_imports(cli, c, &d.judgement, &more);
+        record_status(cli, c, &d.judgement);
+    }
     if (quiet)
         keep_what_needs_action(&d.judgement);
     if (status)

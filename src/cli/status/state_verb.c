@@ -42,17 +42,25 @@ int state_verb(struct cli *cli)
 
 /* ---- version ---- */
 
+static void version_failed(const struct cli *cli, const char *name, const char *why)
+{
+    cli_say(cli, "%s: failed to get version: %s", name, why);
+    result_warn(cli, "%s: failed to get version: %s", name, why);
+    json_array_append_new(result_list(cli, "members"), json_pack("{s:s, s:n, s:n}", "name", name, "version", "postgresql"));
+}
+
 static void version_print(const struct cli *cli, const json_t *member)
 {
     const char *name = member_text(member, "name");
     call_auto call = {0};
-    char base[URL_LEN], postgres[48] = "";
+    char base[URL_LEN], postgres[48] = "", why[NAME_LEN];
     json_auto_t *status = NULL;
     const char *version, *own;
+    bool is_own;
     int number;
 
     if (!member_base(member, base)) {
-        cli_say(cli, "%s: failed to get version: it has no api_url", name);
+        version_failed(cli, name, "it has no api_url");
         return;
     }
     if (cli_call(cli, base, "GET", "/patroni", NULL, CLI_CALL_MS / 5, &call))
@@ -61,28 +69,32 @@ static void version_print(const struct cli *cli, const json_t *member)
     own = member_text(json_object_get(status, "pgquorum"), "version");
     number = (int)json_integer_value(json_object_get(status, "server_version"));
     if (number >= 100000)
-        snprintf(postgres, sizeof(postgres), " PostgreSQL %d.%d", number / 10000, number % 10000);
+        snprintf(postgres, sizeof(postgres), "%d.%d", number / 10000, number % 10000);
     else if (number > 0)
-        snprintf(postgres, sizeof(postgres), " PostgreSQL %d.%d.%d", number / 10000,
+        snprintf(postgres, sizeof(postgres), "%d.%d.%d", number / 10000,
                  number / 100 % 100, number % 100);
-    if (call.err != 0)
-        cli_say(cli, "%s: failed to get version: %s", name, call.errmsg);
-    else if (version[0] == '\0')
-        cli_say(cli, "%s: failed to get version: status code=%d", name, call.status);
-    else if (own[0] != '\0' && strcmp(cli->program, "patronictl") != 0)
-        cli_say(cli, "%s: pgquorum %s%s", name, own, postgres);
-    else
-        cli_say(cli, "%s: Patroni %s%s", name, version, postgres);
+    if (version[0] == '\0') {
+        snprintf(why, sizeof(why), "status code=%d", call.status);
+        version_failed(cli, name, call.err != 0 ? call.errmsg : why);
+        return;
+    }
+    is_own = own[0] != '\0' && strcmp(cli->program, "patronictl") != 0;
+    cli_say(cli, "%s: %s %s%s%s", name, is_own ? "pgquorum" : "Patroni", is_own ? own : version,
+            number > 0 ? " PostgreSQL " : "", postgres);
+    json_array_append_new(result_list(cli, "members"),
+                          json_pack("{s:s, s:s, s:s?}", "name", name, "version", is_own ? own : version, "postgresql",
+                                    number > 0 ? postgres : NULL));
 }
 
 int version_verb(struct cli *cli)
 {
+    /* Scripts look for a version that has what they need. */
+    const char *version = strcmp(cli->program, "patronictl") == 0 ? PATRONI_VERSION : PGQUORUM_VERSION;
     cluster_auto c = {0};
     int rv;
 
-    /* Scripts look for a version that has what they need. */
-    cli_say(cli, "%s version %s", cli->program,
-            strcmp(cli->program, "patronictl") == 0 ? PATRONI_VERSION : PGQUORUM_VERSION);
+    cli_say(cli, "%s version %s", cli->program, version);
+    json_add_text(cli->result, "version", version);
     if (cli->args.texts_nr == 0)
         return 0;
     rv = cluster_find_members(cli, 0, &c);

@@ -24,13 +24,23 @@ static int line_read(const struct cli *cli, char *ret, size_t len)
     return 0;
 }
 
+int prompt_refuse(const struct cli *cli)
+{
+    (void)cli_error(cli, "this needs a confirmation, and --format json asks nothing. Nothing was changed. Repeat the "
+                         "command with --force");
+    return CLI_UNDECIDED;
+}
+
 int prompt_text(const struct cli *cli, const char *question, const char *fallback, char *ret,
                 size_t len)
 {
-    int rv;
+    int rv = 0;
 
-    fprintf(cli->io.out, "%s [%s]: ", question, fallback);
-    rv = line_read(cli, ret, len);
+    ret[0] = '\0';
+    if (!cli_wants_result(cli)) {
+        fprintf(cli->io.out, "%s [%s]: ", question, fallback);
+        rv = line_read(cli, ret, len);
+    }
     if (rv == 0 && ret[0] == '\0')
         snprintf(ret, len, "%s", fallback);
     return rv;
@@ -42,6 +52,8 @@ int prompt_confirm(const struct cli *cli, bool *ret, const char *fmt, ...)
     va_list args;
     int rv;
 
+    if (cli_wants_result(cli))
+        return prompt_refuse(cli);
     for (;;) {
         va_start(args, fmt);
         vfprintf(cli->io.out, fmt, args);

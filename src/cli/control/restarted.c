@@ -1,0 +1,39 @@
+#include "restarted.h"
+
+#include "cli/internal.h"
+#include "pgquorum/base/json.h"
+#include "pgquorum/base/scoped.h"
+
+json_t *server_starts(const struct cli *cli, const struct cluster *c)
+{
+    json_t *starts;
+
+    if (!cli_wants_result(cli))
+        return NULL;
+    starts = json_object();
+    EACH_ITEM(cluster_members(c), member) {
+        call_auto call = {0};
+        json_auto_t *status = NULL;
+        char base[URL_LEN];
+
+        if (member_is(member, "state", "unreachable") || !member_base(member, base) ||
+            !cli_call(cli, base, "GET", "/patroni", NULL, CLI_PATIENT_MS, &call))
+            continue;
+        status = json_from_text(buf_cstr(&call.answer));
+        json_add(starts, member_text(member, "name"), json_string(member_text(status, "postmaster_start_time")));
+    }
+    return starts;
+}
+
+void restarted_report(const struct cli *cli, const struct cluster *c, const json_t *before)
+{
+    json_auto_t *after = server_starts(cli, c);
+    json_t *restarted = result_list(cli, "restarted");
+
+    EACH_PAIR(before, name, start) {
+        if (json_given(after, name) == NULL || json_equal(start, json_given(after, name)))
+            continue;
+        json_array_append_new(restarted, json_string(name));
+        result_set_changed(cli, true);
+    }
+}

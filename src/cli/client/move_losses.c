@@ -26,8 +26,17 @@ enum {
 
 #define NOT_INSPECTED "a change of the primary empties any unlogged tables. Not every database was inspected for them."
 
-static const char databases_sql[] = "SELECT datname FROM pg_database"
-                                    " WHERE " DATABASE_IS_ORDINARY " ORDER BY oid";
+/* The databases that are worth a login. Only an unlogged table has an empty init fork: that of an index or a sequence
+ * has a page. So the names and sizes of the files tell where one has rows. */
+static const char databases_sql[] =
+    "WITH spaces (path) AS MATERIALIZED (SELECT 'base' UNION ALL"
+    "  SELECT format('pg_tblspc/%s/PG_%s_%s', oid, current_setting('server_version_num')::int / 10000,"
+    "   catalog_version_no) FROM pg_tablespace, pg_control_system())"
+    " SELECT datname FROM pg_database d WHERE " DATABASE_IS_ORDINARY " AND EXISTS ("
+    "  SELECT FROM spaces, concat(path, '/', d.oid, '/') dir, pg_ls_dir(dir, true, false) name"
+    "  WHERE CASE WHEN right(name, 5) = '_init' THEN (pg_stat_file(dir || name, true)).size = 0"
+    "   AND (pg_stat_file(dir || left(name, -5), true)).size > 0 END)"
+    " ORDER BY oid";
 
 /* It reads the size of each file, which takes no lock on the table. The largest tables come first. */
 static const char unlogged_sql[] =

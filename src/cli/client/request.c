@@ -1,5 +1,6 @@
 #include "request.h"
 
+#include "cli/client/foreign.h"
 #include "pgquorum/base/api_socket.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
@@ -7,6 +8,7 @@
 #include "pgquorum/base/matched_texts.h"
 #include "pgquorum/http/http_client.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -152,6 +154,36 @@ void request_change(const struct cli *cli, const char *base, struct http_call *c
     request_run(cli, call, 1, timeout_ms, NULL, NULL);
     if (request_refused(call) && why[0] != '\0')
         buf_printf(&call->answer, "; local agent: %s", why);
+}
+
+void request_each(const struct cli *cli, const json_t *members, const char *method, const char *path, const char *body,
+                  unsigned timeout_ms, struct http_call ret[MEMBERS_MAX])
+{
+    char urls[MEMBERS_MAX][URL_LEN + NAME_LEN], base[URL_LEN], why[ERRMSG_LEN];
+    bool by_socket = strcmp(method, "GET") != 0;
+    size_t n = json_array_size(members);
+
+    assert(n <= MEMBERS_MAX);
+    EACH_ITEM_AT(members, i, member) {
+        bool usable = member_base(member, base) && !foreign_at_member(cli, member);
+
+        urls[i][0] = '\0'; /* such a call fails, and sends nothing */
+        if (usable)
+            snprintf(urls[i], sizeof(urls[i]), "%s%s", base, path);
+        by_socket = by_socket && (!usable || socket_reaches(cli, base, why));
+        ret[i] = (struct http_call){.url = urls[i], .method = method, .body = body};
+    }
+    for (size_t i = 0; i < n && by_socket; i++)
+        ret[i].socket_dir = cli->config->raft.data_dir;
+    if (by_socket)
+        http_client_run(cli->http, ret, n, timeout_ms, NULL, NULL);
+    else
+        request_run(cli, ret, n, timeout_ms, NULL, NULL);
+    for (size_t i = 0; i < n; i++) {
+        ret[i].url = NULL;
+        if (by_socket)
+            fail_if_undelivered(&ret[i]);
+    }
 }
 
 bool request_order(const struct cli *cli, const struct cluster *c, const char *method, const char *path,

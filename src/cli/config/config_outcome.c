@@ -1,5 +1,6 @@
 #include "config_outcome.h"
 
+#include "cli/client/request.h"
 #include "cli/wait.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
@@ -10,10 +11,12 @@
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/config/dynconf_stored.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 enum { POLL_MS = 100,
+       LOADED_POLL_MS = 20,
        MEMBER_WAIT_MS = 30000, /* outlasts the check of another edit */
        CHECK_MS = 16000,
        REPORT_MAX = 1 << 18 };
@@ -168,18 +171,32 @@ static bool can_be_asked(struct config_outcome *outcome, const json_t *member)
     return false;
 }
 
-static json_t *check_on(struct config_outcome *outcome, const json_t *member, const char *body)
+static json_t *members_to_ask(struct config_outcome *outcome)
+{
+    json_t *members = json_array();
+
+    EACH_ITEM(cluster_members(outcome->cluster), member) {
+        if (json_array_size(members) < MEMBERS_MAX && can_be_asked(outcome, member))
+            json_array_append(members, member);
+    }
+    return members;
+}
+
+/* `first` is the call that went to all members at once. It is repeated if it was not delivered. */
+static json_t *check_on(struct config_outcome *outcome, const json_t *member, const char *body, struct http_call *first)
 {
     text_auto *text = calloc(1, REPORT_MAX);
     json_t *report;
     struct wait wait = wait_begin(outcome->cli, member_text(member, "name"), MEMBER_WAIT_MS, POLL_MS);
-    int status;
+    int status = first->err == 0 ? first->status : 0;
 
     if (text == NULL)
         return NULL;
-    do {
+    snprintf(text, REPORT_MAX, "%s", first->err == 0 ? buf_cstr(&first->answer) : first->errmsg);
+    if (!first->sent || request_refused(first))
         status = member_call(outcome->cli, member, "POST", "/check-config", body, CHECK_MS, text, REPORT_MAX, NULL);
-    } while (status == 429 && wait_again(&wait)); /* it checks another edit */
+    while (status == 429 && wait_again(&wait)) /* it checks another edit */
+        status = member_call(outcome->cli, member, "POST", "/check-config", body, CHECK_MS, text, REPORT_MAX, NULL);
     report = status == 200 ? json_loads(text, 0, NULL) : NULL;
     outcome->invalid = status == 400 || status == 413; /* as PUT /config would answer */
     outcome->rejected = outcome->invalid ? status : 0;
@@ -192,19 +209,19 @@ static json_t *check_on(struct config_outcome *outcome, const json_t *member, co
     return report;
 }
 
-void config_outcome_predict(struct config_outcome *outcome, const struct cli *cli, const struct cluster *cluster,
-                            const json_t *before, const json_t *after)
+/* Returns the contexts of PostgreSQL's parameters, or NULL if no member has given a verdict. */
+static json_t *check_on_members(struct config_outcome *outcome, const json_t *after)
 {
+    json_auto_t *members = members_to_ask(outcome);
     text_auto *body = json_dumps(after, JSON_COMPACT);
-    json_auto_t *contexts = NULL;
+    struct http_call calls[MEMBERS_MAX];
+    json_t *contexts = NULL;
 
-    *outcome = (struct config_outcome){cli, cluster, .changes = config_changes(before, after), .notes = json_object()};
-    judge_document(outcome, before, after);
-    EACH_ITEM(cluster_members(cluster), member) {
-        bool needed = !outcome->invalid && !cli_flag(cli, "no-check") &&
-                      (cli_flag(cli, "dry-run") || concerns_members(outcome, contexts == NULL));
-        json_auto_t *report = needed && can_be_asked(outcome, member) ? check_on(outcome, member, body) : NULL;
+    request_each(outcome->cli, members, "POST", "/check-config", body, CHECK_MS, calls);
+    EACH_ITEM_AT(members, i, member) {
+        json_auto_t *report = outcome->invalid ? NULL : check_on(outcome, member, body, &calls[i]);
 
+        http_call_close(&calls[i]);
         if (report == NULL)
             continue;
         outcome->asked = true;
@@ -213,6 +230,18 @@ void config_outcome_predict(struct config_outcome *outcome, const struct cli *cl
         if (contexts == NULL)
             contexts = json_incref(json_object_get(report, "contexts"));
     }
+    return contexts;
+}
+
+void config_outcome_predict(struct config_outcome *outcome, const struct cli *cli, const struct cluster *cluster,
+                            const json_t *before, const json_t *after)
+{
+    json_auto_t *contexts = NULL;
+
+    *outcome = (struct config_outcome){cli, cluster, .changes = config_changes(before, after), .notes = json_object()};
+    judge_document(outcome, before, after);
+    if (!outcome->invalid && !cli_flag(cli, "no-check") && (cli_flag(cli, "dry-run") || concerns_members(outcome, true)))
+        contexts = check_on_members(outcome, after);
     EACH_ITEM(outcome->changes, change) {
         if (member_flag(change, "unknown"))
             record(change, RESULT_UNKNOWN, NULL, advice(change, contexts));
@@ -221,37 +250,63 @@ void config_outcome_predict(struct config_outcome *outcome, const struct cli *cl
     }
 }
 
-static json_t *loaded_on(struct config_outcome *outcome, const json_t *member, uint64_t version)
+static void note_unconfirmed(struct config_outcome *outcome, const json_t *member)
 {
-    struct wait wait = wait_begin(outcome->cli, member_text(member, "name"), MEMBER_WAIT_MS, POLL_MS);
+    note(outcome, json_sprintf("not confirmed by %s: `pgquorum list` shows its result", member_text(member, "name")));
+}
+
+/* Asks the members in `waiting`, and removes those that have loaded the version or do not answer. */
+static void poll_members(struct config_outcome *outcome, json_t *waiting, uint64_t version, json_t *reports)
+{
+    json_auto_t *asked = json_copy(waiting);
+    struct http_call calls[MEMBERS_MAX];
+
+    request_each(outcome->cli, asked, "GET", "/config-status", NULL, CLI_CALL_MS, calls);
+    json_array_clear(waiting);
+    EACH_ITEM_AT(asked, i, member) {
+        bool answered = calls[i].err == 0 && calls[i].status == 200;
+        json_auto_t *report = answered ? json_from_text(buf_cstr(&calls[i].answer)) : NULL;
+
+        http_call_close(&calls[i]);
+        if (report == NULL)
+            note_unconfirmed(outcome, member);
+        else if (member_flag(report, "loaded") && member_count(report, "version") >= version)
+            json_object_set(reports, member_text(member, "name"), report);
+        else
+            json_array_append(waiting, member);
+    }
+}
+
+/* Returns the reports of the members that have loaded the version, by their names. */
+static json_t *await_loaded(struct config_outcome *outcome, uint64_t version)
+{
+    struct wait wait = wait_begin(outcome->cli, "the members to load the change", MEMBER_WAIT_MS, LOADED_POLL_MS);
+    json_auto_t *waiting = members_to_ask(outcome);
+    json_t *reports = json_object();
 
     do {
-        json_auto_t *report = member_get_json(outcome->cli, member, "/config-status");
-
-        if (report == NULL)
-            break;
-        if (member_flag(report, "loaded") && member_count(report, "version") >= version)
-            return json_incref(report);
-    } while (wait_again(&wait));
-    note(outcome, json_sprintf("not confirmed by %s: `pgquorum list` shows its result", member_text(member, "name")));
-    return NULL;
+        poll_members(outcome, waiting, version, reports);
+    } while (json_array_size(waiting) > 0 && wait_again(&wait));
+    EACH_ITEM(waiting, member)
+        note_unconfirmed(outcome, member);
+    return reports;
 }
 
 void config_outcome_confirm(struct config_outcome *outcome, uint64_t version)
 {
+    json_auto_t *reports = NULL;
+
     if (!concerns_members(outcome, false))
         return;
-    outcome->asked = false;
+    reports = await_loaded(outcome, version);
+    outcome->asked = json_object_size(reports) > 0;
     EACH_ITEM(outcome->changes, change) {
         if (result_of(change) != RESULT_UNKNOWN && json_object_get(change, "name") != NULL)
             json_object_del(change, "result");
     }
     EACH_ITEM(cluster_members(outcome->cluster), member) {
-        json_auto_t *report = can_be_asked(outcome, member) ? loaded_on(outcome, member, version) : NULL;
-
-        outcome->asked = outcome->asked || report != NULL;
         EACH_ITEM(outcome->changes, change)
-            take_report(change, member, report);
+            take_report(change, member, json_object_get(reports, member_text(member, "name")));
     }
 }
 

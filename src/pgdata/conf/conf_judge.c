@@ -128,6 +128,7 @@ struct round {
     struct job *job;
     char path[PG_PATH_LEN + 32]; /* of the temporary file */
     json_t *values, *previous;
+    json_t *passed; /* the values in the temporary file, if PostgreSQL has accepted them; else NULL */
     struct buf log;
 };
 
@@ -142,11 +143,15 @@ static void render(const struct conf_judge *judge, const json_t *values, struct 
 static enum program_result try_values(struct round *round, const json_t *values)
 {
     buf_auto text = {.max = TEXT_MAX};
-    bool written;
+    enum program_result result = PROGRAM_UNKNOWN;
 
+    if (json_equal(values, round->passed))
+        return PROGRAM_OK;
     render(round->judge, values, &text);
-    written = !text.failed && write_atomically(round->job, round->path, buf_cstr(&text), 0600, false) == 0;
-    return written ? server_program_check(&round->judge->program, round->path, &round->log) : PROGRAM_UNKNOWN;
+    if (!text.failed && write_atomically(round->job, round->path, buf_cstr(&text), 0600, false) == 0)
+        result = server_program_check(&round->judge->program, round->path, &round->log);
+    json_replace(&round->passed, result == PROGRAM_OK ? json_deep_copy(values) : NULL);
+    return result;
 }
 
 static bool is_changed(const struct round *round, const char *name)
@@ -248,6 +253,18 @@ static void copy_group(json_t *to, const json_t *from, json_t *group)
     }
 }
 
+static bool tls_changes(const struct round *round)
+{
+    json_auto_t *names = json_copy(round->values);
+
+    json_object_update(names, round->previous);
+    EACH_KEY(names, name) {
+        if (is_tls(name) && is_changed(round, name))
+            return true;
+    }
+    return false;
+}
+
 /* False without a verdict. Otherwise `ret_error` is "" if the values pass. */
 static bool run_test(struct round *round, const struct conf_test *test, const json_t *values,
                      char ret_error[REASON_LEN])
@@ -255,6 +272,7 @@ static bool run_test(struct round *round, const struct conf_test *test, const js
     struct conf_test_in in = {.program = &round->judge->program, .conf = round->path, .log = &round->log};
 
     in.shared_libraries = is_changed(round, "dynamic_library_path") || is_changed(round, "wal_consistency_checking");
+    in.tls_changes = tls_changes(round);
     in.hba_changes = round->judge->hba_changes;
     ret_error[0] = '\0';
     return !server_program_time_is_up(in.program) && try_values(round, values) == PROGRAM_OK &&
@@ -355,6 +373,7 @@ int conf_judge_parameters(struct conf_judge *judge, struct job *job, const char 
     json_decref(generated);
     json_decref(round.values);
     json_decref(round.previous);
+    json_decref(round.passed);
     return job->err;
 }
 

@@ -4,6 +4,7 @@
 #include "pgdata/conf/conf_messages.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/file_head.h"
+#include "pgquorum/base/json.h"
 
 #include <errno.h>
 #include <libgen.h>
@@ -75,14 +76,16 @@ static bool write_test_identity(const char *path)
  * neither, so it needs a substitute key. */
 static bool needs_passphrase(const struct conf_test_in *in, const json_t *files)
 {
-    bool no_library = shown_is(in, "shared_preload_libraries", "") ||
-                      shown_is(in, "shared_preload_libraries", "pg_stat_statements"); /* as `init` sets it */
     char head[512];
 
-    return file_head(json_string_value(json_object_get(files, "ssl_key_file")), head, sizeof(head)) &&
-           strstr(head, "ENCRYPTED") != NULL &&
-           access(json_string_value(json_object_get(files, "ssl_cert_file")), R_OK) == 0 &&
-           !(shown_is(in, "ssl_passphrase_command", "") && no_library);
+    if (!file_head(json_string_value(json_object_get(files, "ssl_key_file")), head, sizeof(head)) ||
+        strstr(head, "ENCRYPTED") == NULL ||
+        access(json_string_value(json_object_get(files, "ssl_cert_file")), R_OK) != 0)
+        return false;
+    if (!shown_is(in, "ssl_passphrase_command", ""))
+        return true;
+    return !shown_is(in, "shared_preload_libraries", "") &&
+           !shown_is(in, "shared_preload_libraries", "pg_stat_statements"); /* as `init` sets it */
 }
 
 /* Adds the TLS files to `overrides` with absolute paths, because a test start has another data directory. */
@@ -111,6 +114,8 @@ static json_t *without_shared_libraries(void)
     return json_pack("{s:s, s:s}", "shared_preload_libraries", "", "wal_consistency_checking", "");
 }
 
+/* An error that does not come from a change refuses nothing, so TLS is tried only if it has changed. Each of its files
+ * costs a run of the server program. */
 static bool try_server(const struct conf_test_in *in, char ret_error[REASON_LEN])
 {
     json_auto_t *overrides = in->shared_libraries ? json_object() : without_shared_libraries();
@@ -118,7 +123,9 @@ static bool try_server(const struct conf_test_in *in, char ret_error[REASON_LEN]
     bool known;
 
     snprintf(test_identity, sizeof(test_identity), "%s.pem", in->conf);
-    known = (shown_is(in, "ssl", "off") || add_tls_files(in, test_identity, overrides)) &&
+    if (!in->tls_changes)
+        json_add_text(overrides, "ssl", "off");
+    known = (!in->tls_changes || shown_is(in, "ssl", "off") || add_tls_files(in, test_identity, overrides)) &&
             try_start(in, overrides, ret_error);
     (void)unlink(test_identity);
     return known;

@@ -11,6 +11,7 @@ struct conf_test_in {
     const struct server_program *program;
     const char *conf;      /* the file to judge */
     bool shared_libraries; /* a change cannot be judged without loading shared_preload_libraries */
+    bool tls_changes;      /* a parameter of TLS has changed */
     bool hba_changes;      /* the pg_hba.conf on disk is going to be replaced */
     struct buf *log;       /* scratch space */
 };

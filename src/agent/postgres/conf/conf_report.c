@@ -56,6 +56,7 @@ json_t *conf_report_current(struct pg *pg)
 {
     const char *pending = pg->facts.pending_restart_reason, *fallback = pg->facts.config_fallback;
 
+    settings_hurry(pg);
     return json_pack("{s:b, s:o, s:o, s:o*, s:s*}", "loaded", settings_loaded(pg), "refused", conf_check_errors(pg),
                      "overridden", overridden_settings(pg, pg->sync_mode), "pending_restart_reason",
                      pending != NULL ? json_loads(pending, 0, NULL) : NULL, "config_fallback",

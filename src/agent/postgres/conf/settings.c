@@ -451,6 +451,14 @@ void settings_status_read(struct pg *pg)
         uv_timer_start(&settings->timer, pending_timer_cb, PENDING_MS, 0);
 }
 
+/* The postmaster handles a signal before it accepts a later connection, and passes it on to all its children. So a new
+ * session has the files of the last reload. */
+void settings_hurry(struct pg *pg)
+{
+    if (uv_is_active((const uv_handle_t *)&pg->settings.timer))
+        uv_timer_start(&pg->settings.timer, pending_timer_cb, 0, 0);
+}
+
 /* ---- applying to a running server ---- */
 
 static bool standby_starts(const struct pg *pg)

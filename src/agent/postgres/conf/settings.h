@@ -42,6 +42,8 @@ void settings_access_text(const struct pg *pg, const json_t *dynamic, const char
 bool settings_archiving_ended(const struct pg *pg);
 /* The running server has the newest settings, and has been asked about them. */
 bool settings_loaded(const struct pg *pg);
+/* Somebody waits for that: ask the server now, and not a second after its reload. */
+void settings_hurry(struct pg *pg);
 /* Whether no operation holds the wanted settings back from the files, and none are being written. */
 bool settings_are_written(const struct pg *pg);
 /* Applies the wanted settings to the running server, in the background. */

@@ -1,5 +1,6 @@
 """A test start of PostgreSQL judges its subject, whatever else the data directory holds."""
 
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -41,3 +42,19 @@ def test_alter_system_that_needs_the_other_files(make_cluster):
     cluster.cli("restart", node.name, "--force")
     cluster.settle()
     assert node.value("show superuser_reserved_connections") == "120" and has_module(node)
+
+
+def test_one_value_needs_few_runs_of_the_server_program(make_cluster, tmp_path):
+    """The owner waits for each. The candidate is read and tried for each role, and then the stored file."""
+    cluster = init_cluster(make_cluster, size=1, options=("--ttl", 20))
+    node = cluster.primary()
+    configure(cluster, "-p", "work_mem=8MB")
+    trace, threads = tmp_path / "trace", Path(f"/proc/{node.process.pid}/task")
+    with subprocess.Popen(["strace", "-fqq", "-e", "trace=execve", "-o", trace, "-p", str(node.process.pid)]) as tracer:
+        try:
+            wait_for(lambda: all("TracerPid:\t0\n" not in path.read_text() for path in threads.glob("*/status")), "strace")
+            said = cluster.cli("edit-config", "--force", "-p", "work_mem=9MB").stdout
+        finally:
+            tracer.terminate()
+    assert "applied: postgresql.parameters.work_mem" in said and node.value("show work_mem") == "9MB"
+    assert 2 <= sum('/postgres", [' in line for line in trace.read_text().splitlines()) <= 8

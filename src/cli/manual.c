@@ -49,7 +49,8 @@ int manual_verb(struct cli *cli)
         "No colours, also on a terminal.\n"
         ".SH EXIT STATUS\n0 done, 1 failed or refused, 2 wrong usage. \\fBinit\\fR, \\fBjoin\\fR and \\fBreset\\fR "
         "also use 3 (a decision is needed; the message names the option), 4 (timeout), 5 (refused because of the "
-        "cluster) and 6 (a check has failed).\n";
+        "cluster) and 6 (a check has failed). With \\fB\\-\\-format json\\fR, a command that needs a "
+        "confirmation exits with 3.\n";
     FILE *out = cli->io.out;
     size_t n;
     const struct cli_verb *verbs = cli_verbs(&n);

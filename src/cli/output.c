@@ -83,15 +83,19 @@ json_t *output_text(const char *fmt, va_list args)
     return value;
 }
 
-/* Prints a line unless `out` is NULL, and appends it to `list` without its prefix. */
+/* Prints a line unless `out` is NULL, and appends it to `list` without its prefix. It is listed only once, because a
+ * subcommand that watches may repeat it for days. */
 __attribute__((format(printf, 4, 0))) static void report(FILE *out, const char *prefix, json_t *list, const char *fmt,
                                                          va_list args)
 {
+    json_auto_t *text = NULL;
     va_list again;
 
     va_copy(again, args);
-    json_array_append_new(list, output_text(fmt, again));
+    text = output_text(fmt, again);
     va_end(again);
+    if (text != NULL && !json_has_text(list, json_string_value(text)))
+        json_array_append(list, text);
     if (out == NULL)
         return;
     fputs(prefix, out);

@@ -270,10 +270,11 @@ static int undo(const struct change *failed)
 static int make_change(struct change *change)
 {
     bool differs = !json_equal(change->list, change->former);
+    bool had_any = json_given(json_object_get(change->cluster->state, "config"), INSTALLED) != NULL;
 
     if (differs && store(change->cli, change->list) != 0)
         return 1;
-    result_set_changed(change->cli, differs);
+    result_set_changed(change->cli, differs && (had_any || change->list != NULL));
     if (!await_servers(change) && differs)
         return undo(change);
     return show(change);

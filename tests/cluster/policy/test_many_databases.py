@@ -7,6 +7,7 @@ from lab.features.configuration import configure
 from lab.host import init_cluster
 from lab.sql import query
 
+BACKGROUND = ("pgquorum trial", "pgquorum compare")  # the regular checks of each database, for which no move waits
 TABLES = {
     "none": "create table t as select 1",
     "empty": "create unlogged table t (n serial primary key, v text)",  # its indexes have pages
@@ -16,11 +17,11 @@ TABLES = {
 
 
 def entered(cluster):
-    """The databases of TABLES that anybody but this test has logged in to."""
+    """The databases of TABLES with a login that is neither this test's nor from the background."""
     logs = [node.whole_log() for node in cluster.nodes]
     logs += [path.read_text() for node in cluster.nodes for path in Path(node.data).glob("log/*")]
-    logins = re.findall(r"connection authorized: .*database=db_(\w+)(.*)", "\n".join(logs))
-    return {name for name, rest in logins if "application_name=test" not in rest}
+    logins = re.findall(r"connection authorized: .*database=db_(\w+) application_name=(.*)", "\n".join(logs))
+    return {name for name, application in logins if not application.startswith(("test", *BACKGROUND))}
 
 
 def test_only_databases_with_unlogged_rows_are_entered(make_cluster):

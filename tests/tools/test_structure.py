@@ -20,9 +20,8 @@ CIRCLES = [
                "slots/slots_handover sync/synchronous vip/vip_agent"),
     ("agent/policy/", "own_wal race"),
     ("agent/postgres/", "archive/archive archive/history_archive conf/restore_command conf/settings status/startup"),
-    ("cli/", "common client/cluster_ids client/find client/foreign client/local client/request client/request_local "
-             "config/config_owner container/hold container/variables setup/account setup/output status/health_verb "
-             "terminal/prompt"),
+    ("cli/", "common client/find client/foreign client/request client/request_local config/config_owner "
+             "container/hold container/variables status/health_verb"),
 ]
 CALLED_FROM_BELOW = {
     "agent/slots/slots_plan.c": {"policy"},

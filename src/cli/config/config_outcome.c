@@ -11,15 +11,12 @@
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/config/dynconf_stored.h"
 
-#include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 enum { POLL_MS = 100,
        LOADED_POLL_MS = 20,
        MEMBER_WAIT_MS = 30000, /* outlasts the check of another edit */
-       CHECK_MS = 16000,
-       REPORT_MAX = 1 << 18 };
+       CHECK_MS = 16000 };
 
 /* What an edit does to one setting, in rising severity. If the members differ, the most severe result is reported. */
 enum result { RESULT_APPLIED,
@@ -182,21 +179,30 @@ static json_t *members_to_ask(struct config_outcome *outcome)
     return members;
 }
 
-/* `first` is the call that went to all members at once. It is repeated if it was not delivered. */
-static json_t *check_on(struct config_outcome *outcome, const json_t *member, const char *body, struct http_call *first)
+static void check_again(const struct cli *cli, const json_t *member, const char *body, struct http_call *call)
 {
-    text_auto *text = calloc(1, REPORT_MAX);
-    json_t *report;
-    struct wait wait = wait_begin(outcome->cli, member_text(member, "name"), MEMBER_WAIT_MS, POLL_MS);
-    int status = first->err == 0 ? first->status : 0;
+    char base[URL_LEN];
 
-    if (text == NULL)
-        return NULL;
-    snprintf(text, REPORT_MAX, "%s", first->err == 0 ? buf_cstr(&first->answer) : first->errmsg);
-    if (!first->sent || request_refused(first))
-        status = member_call(outcome->cli, member, "POST", "/check-config", body, CHECK_MS, text, REPORT_MAX, NULL);
-    while (status == 429 && wait_again(&wait)) /* it checks another edit */
-        status = member_call(outcome->cli, member, "POST", "/check-config", body, CHECK_MS, text, REPORT_MAX, NULL);
+    http_call_close(call);
+    *call = (struct http_call){.err = ERR_INVALID, .errmsg = "it has no api_url"};
+    if (member_base(member, base))
+        (void)cli_call(cli, base, "POST", "/check-config", body, CHECK_MS, call);
+}
+
+/* `call` has gone to all members at once. It is repeated if it was not delivered. */
+static json_t *check_on(struct config_outcome *outcome, const json_t *member, const char *body, struct http_call *call)
+{
+    struct wait wait = wait_begin(outcome->cli, member_text(member, "name"), MEMBER_WAIT_MS, POLL_MS);
+    const char *text;
+    json_t *report;
+    int status;
+
+    if (!call->sent || request_refused(call))
+        check_again(outcome->cli, member, body, call);
+    while (call->err == 0 && call->status == 429 && wait_again(&wait)) /* it checks another edit */
+        check_again(outcome->cli, member, body, call);
+    status = call->err == 0 ? call->status : 0;
+    text = call->err == 0 ? buf_cstr(&call->answer) : call->errmsg;
     report = status == 200 ? json_loads(text, 0, NULL) : NULL;
     outcome->invalid = status == 400 || status == 413; /* as PUT /config would answer */
     outcome->rejected = outcome->invalid ? status : 0;
@@ -240,7 +246,8 @@ void config_outcome_predict(struct config_outcome *outcome, const struct cli *cl
 
     *outcome = (struct config_outcome){cli, cluster, .changes = config_changes(before, after), .notes = json_object()};
     judge_document(outcome, before, after);
-    if (!outcome->invalid && !cli_flag(cli, "no-check") && (cli_flag(cli, "dry-run") || concerns_members(outcome, true)))
+    if (!outcome->invalid && !cli_flag(cli, "no-check") &&
+        (cli_flag(cli, "dry-run") || concerns_members(outcome, true)))
         contexts = check_on_members(outcome, after);
     EACH_ITEM(outcome->changes, change) {
         if (member_flag(change, "unknown"))
@@ -367,7 +374,8 @@ void config_outcome_record(const struct config_outcome *outcome, bool stored)
     EACH_ITEM(outcome->changes, change) {
         const char *path = member_text(change, "path"), *detail = member_text(change, "detail");
         const char *result = label(outcome, change, stored);
-        json_t *names = json_array(), *row = json_pack("{s:s, s:s, s:o}", "path", path, "result", result, "members", names);
+        json_t *names = json_array();
+        json_t *row = json_pack("{s:s, s:s, s:o}", "path", path, "result", result, "members", names);
 
         if (result_of(change) == RESULT_APPLIED && outcome->invalid)
             json_add_text(row, "result", "not checked");

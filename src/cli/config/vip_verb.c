@@ -267,7 +267,8 @@ static bool follow_members(const struct cli *cli, const struct request *r)
         }
         print_member(cli, result);
         if (has_failed(r, result)) {
-            result_fail(cli, "%s cannot use the virtual IP: %s", member_text(member, "name"), vip_text(result, "error"));
+            result_fail(cli, "%s cannot use the virtual IP: %s", member_text(member, "name"),
+                        vip_text(result, "error"));
             return false;
         }
     }

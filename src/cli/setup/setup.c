@@ -1,5 +1,5 @@
-/* Begins and ends a command that sets up this host (setup.h): reads the flags, finds the agent's user, and completes the
- * JSON result. If an earlier run has written the configuration file, the values come from there and no flag may
+/* Begins and ends a command that sets up this host (setup.h): reads the flags, finds the agent's user, and completes
+ * the JSON result. If an earlier run has written the configuration file, the values come from there and no flag may
  * contradict them. That makes the commands safe to repeat. */
 #include "account.h"
 #include "private.h"

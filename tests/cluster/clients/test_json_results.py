@@ -41,7 +41,8 @@ def starts(cluster):
 
 def on_screen(cluster, *arguments):
     """The exit code and the screen of a command on a terminal, at which nobody types."""
-    return on_terminal([cluster.binary, "-c", cluster.nodes[0].config_path, *arguments, "-f", "json"], {}, **popen_user())
+    command = [cluster.binary, "-c", cluster.nodes[0].config_path, *arguments, "-f", "json"]
+    return on_terminal(command, {}, **popen_user())
 
 
 @pytest.mark.parametrize("command", [*COMMANDS, "init", "join", "database"])
@@ -66,7 +67,8 @@ def test_status_and_version(make_cluster):
     primary, _, lost = cluster.nodes
     status = ask("status")
     assert (status["scope"], status["leader"]) == ("main", primary.name)
-    assert {row["name"]: row["port"] for row in status["members"]} == {node.name: node.pg_port for node in cluster.nodes}
+    ports = {row["name"]: row["port"] for row in status["members"]}
+    assert ports == {node.name: node.pg_port for node in cluster.nodes}
     assert status["addresses"] in cluster.cli("status").stdout and len(status["disks"]) == 3
     assert status["warnings"] == [finding["what"] for finding in status["findings"] if finding["level"] == "risk"]
 

@@ -52,7 +52,8 @@ def test_one_value_needs_few_runs_of_the_server_program(make_cluster, tmp_path):
     trace, threads = tmp_path / "trace", Path(f"/proc/{node.process.pid}/task")
     with subprocess.Popen(["strace", "-fqq", "-e", "trace=execve", "-o", trace, "-p", str(node.process.pid)]) as tracer:
         try:
-            wait_for(lambda: all("TracerPid:\t0\n" not in path.read_text() for path in threads.glob("*/status")), "strace")
+            wait_for(lambda: all("TracerPid:\t0\n" not in path.read_text() for path in threads.glob("*/status")),
+                     "strace")
             said = cluster.cli("edit-config", "--force", "-p", "work_mem=9MB").stdout
         finally:
             tracer.terminate()

@@ -72,7 +72,7 @@ def test_only_the_bad_values_are_refused(make_cluster):
     assert refused(node) == set(bad)
     start_again(cluster, node)
     assert [node.value(f"show {name}") for name in ("work_mem", "auto_explain.log_min_duration")] == ["7MB", "9s"]
-    assert refused(node) == set(bad)
+    wait_for(lambda: refused(node) == set(bad), "the trials, for which a start has only two seconds")
 
 
 def test_trial_runs_no_command_of_the_user(make_cluster):

@@ -176,6 +176,8 @@ LAYERS = [
         "failover --released --no-consumers --only equal/power-cut:standby:for-good")),
     Layer("bench-backup", SEARCH, ALONE, "models released pgbackrest13",
           benchmarks("backup --released", "backup --by-hand", "rejoin", "scrub", "import", "import --follow")),
+    Layer("bench-rebuild", SEARCH, ALONE, "root models minio", benchmarks("rebuild")),
+    Layer("bench-wide", SEARCH, ALONE, "root models", benchmarks("wide")),
     Layer("bench-outage", SEARCH, ALONE, "root models minio", benchmarks(
         "loaded --repeat 2", "power-cut", "archive --repeat 5", "pgbouncer --calm-seconds 10")),
     Layer("bench-writes", SEARCH, ALONE, "root models", benchmarks("writes --minutes 5")),

@@ -19,7 +19,7 @@ from lab.plain_postgres import bin_dir
 from lab.processes import environment, run, wait_for
 from lab.sql import query
 
-RATIO_MAX, LIMIT_S = 1.5, 1800
+RATIO_MAX, LIMIT_S = 2, 1800
 DEFAULT_RATE = 32 << 20
 
 

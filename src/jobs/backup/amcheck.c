@@ -54,7 +54,6 @@ static bool run_in(struct copy *c, const struct controldata *limits, const char 
     server_options(c, NULL, limits, &o);
     ADD_OPTION(&o, "--exit_on_error=on");
     ADD_OPTION(&o, "--archive_mode=off");
-    ADD_OPTION(&o, "--fsync=off");
     ADD_OPTION(&o, "--zero_damaged_pages=off");
     ADD_OPTION(&o, "--"); /* a database's name may begin with a dash */
     argv_append(options, 0, &o.words, o.n);

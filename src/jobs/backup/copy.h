@@ -26,6 +26,7 @@ struct copy {
     bool only_copy;      /* no other may exist of what is in data_dir, so the plan reads all the WAL that it needs */
     bool replayed;       /* it has reached its target once, so pg_wal has all that it needs: no repository is used */
     bool attached;       /* the server stays in our process group */
+    bool disposable;     /* it is only checked, and not used after a crash; only such a copy is promoted if partial */
     bool for_dumps;      /* the server's lock table has room for pg_dump */
     char user[NAME_LEN]; /* a superuser to try; after copy_replay(), one that can log in, or "" */
     void (*progress)(void *ctx, const char *line);
@@ -99,7 +100,6 @@ struct copy_promotion {
     uint32_t replaces; /* the timeline that the cluster gives up; 0 none */
     const char *sql;   /* further statements, on one line; NULL none */
     bool no_workers;   /* its next server will run with max_worker_processes = 0 */
-    bool disposable;   /* no server will run on it; only such a copy may be partial */
 };
 /* Ends recovery in single-user mode at the plan's target or, without a plan, at the end of pg_wal. Disables all
  * subscriptions (S42) and shuts down. The data must not be started until this has succeeded. It may be repeated with a

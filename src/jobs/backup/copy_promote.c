@@ -169,7 +169,7 @@ uint64_t copy_promote(struct copy *c, const json_t *plan, const struct copy_prom
     struct controldata data;
     uint32_t from;
 
-    if (restore_plan_of(plan).only != NULL && !p->disposable)
+    if (restore_plan_of(plan).only != NULL && !c->disposable)
         return copy_fail(c, "the copy in %s has only some of the databases, and cannot replace the data", c->data_dir);
     path_join(wal, c->data_dir, "pg_wal");
     if (!copy_stop(c) || !copy_control(c, &data) || !resume(c, wal, &data, &plan, p->replaces) ||

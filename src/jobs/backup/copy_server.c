@@ -113,6 +113,8 @@ void server_options(const struct copy *c, const json_t *plan, const struct contr
         ADD_OPTION(ret, "--event_triggers=off");
     if (data_major(c->data_dir) >= 18)
         ADD_OPTION(ret, "--max_active_replication_origins=1024");
+    if (c->disposable)
+        ADD_OPTION(ret, "--fsync=off");
     ADD_OPTION(ret, "--port=" COPY_PORT);
     ADD_OPTION(ret, "--hba_file=%s/pg_hba.conf", c->home);
     ADD_OPTION(ret, "--unix_socket_directories=\"%s\"", c->home);

@@ -58,7 +58,7 @@ static void proof_init(struct backup_job *job, struct proof *p)
 
     *p = (struct proof){.rate = member_count(job->arguments, "rate")};
     copy_for_job(job, &p->copy);
-    p->copy.beside = p->copy.attached = true;
+    p->copy.beside = p->copy.attached = p->copy.disposable = true;
     p->copy.home = path_join(p->home, job->directory, "proof");
     if (access(dirname(path_join(parent, "", job->data_dir)), W_OK) == 0) {
         neighbour_path(p->root, job->data_dir, NEIGHBOUR_TEST_RESTORE);
@@ -109,7 +109,7 @@ void proof_sweep(struct backup_job *job, bool must_end)
  * installed. */
 static bool end_recovery(struct copy *c, const json_t *plan)
 {
-    struct copy_promotion promotion = {.timeline = (uint32_t)restore_plan_of(plan).timeline + 1, .disposable = true};
+    struct copy_promotion promotion = {.timeline = (uint32_t)restore_plan_of(plan).timeline + 1};
 
     return copy_promote(c, plan, &promotion) != 0;
 }

@@ -27,6 +27,8 @@ static json_t *run(struct copy *c, const char *step, const json_t *in)
         return copy_restore(c, plan) && copy_replay(c, plan)
                    ? json_pack("{s:s, s:s}", "user", c->user, "caveat", c->caveat)
                    : NULL;
+    if (strcmp(step, "through") == 0)
+        return copy_restore(c, plan) && copy_replay_through(c, plan, promotion.timeline) ? json_object() : NULL;
     if (strcmp(step, "promote") == 0)
         return copy_promote(c, plan, &promotion) != 0 ? json_object() : NULL;
     return copy_release(c, plan) ? json_object() : NULL;
@@ -50,6 +52,7 @@ int main(int argc, char **argv)
                      .wal_dir = json_string_value(json_object_get(in, "wal_dir")),
                      .own_wal = json_string_value(json_object_get(in, "own_wal")),
                      .beside = json_is_true(json_object_get(in, "beside")),
+                     .fresh = json_is_true(json_object_get(in, "fresh")),
                      .progress = show_progress,
                      .user = "pgquorum"};
 

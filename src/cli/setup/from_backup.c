@@ -81,16 +81,21 @@ static json_t *plan(struct rebuild *r)
     return json_string(buf_cstr(&error));
 }
 
+static uint32_t new_timeline(const struct rebuild *r)
+{
+    return (uint32_t)restore_plan_of(r->plan).top_timeline + 1;
+}
+
 static json_t *replay(struct rebuild *r)
 {
-    if (!copy_restore(&r->copy, r->plan) || !copy_replay(&r->copy, r->plan) || !copy_stop(&r->copy))
+    if (!copy_restore(&r->copy, r->plan) || !copy_replay_through(&r->copy, r->plan, new_timeline(r)))
         return NULL;
     return json_is_object(r->copy.config) ? r->copy.config : json_object();
 }
 
 static json_t *promote(struct rebuild *r)
 {
-    struct copy_promotion promotion = {.timeline = (uint32_t)restore_plan_of(r->plan).top_timeline + 1};
+    struct copy_promotion promotion = {.timeline = new_timeline(r)};
     buf_auto sql = {.max = 1 << 16};
 
     if (cli_flag(r->s->cli, "original-gone"))

@@ -3,6 +3,8 @@
  *   copy_plan ──► copy_restore ──► copy_replay ──► copy_promote   a stopped primary on a new timeline
  *                                       └────────► copy_release   nothing
  *
+ * A copy that nobody reads before its promotion takes copy_replay_through in the place of copy_replay.
+ *
  * Each step can be killed and repeated. One that fails leaves a message in repository->errmsg. */
 #ifndef PGQUORUM_BACKUP_COPY_H
 #define PGQUORUM_BACKUP_COPY_H
@@ -101,6 +103,9 @@ struct copy_promotion {
     const char *sql;   /* further statements, on one line; NULL none */
     bool no_workers;   /* its next server will run with max_worker_processes = 0 */
 };
+/* Replays a `fresh` or `disposable` copy, lets it begin this timeline at the target, and stops it. copy_promote() must
+ * follow with the same timeline. After copy_replay(), that would replay all WAL since the last checkpoint again. */
+bool copy_replay_through(struct copy *c, const json_t *plan, uint32_t timeline);
 /* Ends recovery in single-user mode at the plan's target or, without a plan, at the end of pg_wal. Disables all
  * subscriptions (S42) and shuts down. The data must not be started until this has succeeded. It may be repeated with a
  * higher timeline. Returns the LSN of the shutdown checkpoint, or 0. */

@@ -163,14 +163,32 @@ static bool resume(struct copy *c, const char *wal, const struct controldata *da
     return ok;
 }
 
+static bool may_promote(struct copy *c, const json_t *plan)
+{
+    return restore_plan_of(plan).only == NULL || c->disposable ||
+           copy_fail(c, "the copy in %s has only some of the databases, and cannot replace the data", c->data_dir);
+}
+
+/* It leaves what an interrupted copy_promote() would, for resume(). */
+bool copy_replay_through(struct copy *c, const json_t *plan, uint32_t timeline)
+{
+    char wal[PG_PATH_LEN];
+
+    assert(c->fresh || c->disposable);
+    path_join(wal, c->data_dir, "pg_wal");
+    return may_promote(c, plan) && copy_mark(c, plan, timeline) &&
+           prepare_recovery(c, wal, (uint32_t)restore_plan_of(plan).timeline, timeline) &&
+           server_replay(c, plan, true) && copy_stop(c);
+}
+
 uint64_t copy_promote(struct copy *c, const json_t *plan, const struct copy_promotion *p)
 {
     char wal[PG_PATH_LEN];
     struct controldata data;
     uint32_t from;
 
-    if (restore_plan_of(plan).only != NULL && !c->disposable)
-        return copy_fail(c, "the copy in %s has only some of the databases, and cannot replace the data", c->data_dir);
+    if (!may_promote(c, plan))
+        return 0;
     path_join(wal, c->data_dir, "pg_wal");
     if (!copy_stop(c) || !copy_control(c, &data) || !resume(c, wal, &data, &plan, p->replaces) ||
         !copy_mark(c, plan, p->timeline))

@@ -74,20 +74,25 @@ static const char *const fixed_settings[] = {
 
 /* PostgreSQL ends its recovery instead of pausing if it does not accept connections yet, and 12 does if the WAL ends
  * early. Before it changes anything, it asks for the next timeline's history file: the command then shuts it down.
+ * A server that is to promote gets no later timeline's file, so that pg_wal alone decides its ID.
  *
  * From version 15, recovery reads ahead, and would wait for segments that it never replays. It stops at a gap.
  *
  * The archive is asked only for a file that has not been fetched, and is not being fetched (fetched_wal.h). */
-static void add_restore_command(const struct copy *c, const json_t *plan, uint64_t segment_size, struct options *o)
+static void add_restore_command(const struct copy *c, const json_t *plan, uint64_t segment_size, bool promotes,
+                                struct options *o)
 {
+    unsigned timeline = (unsigned)restore_plan_of(plan).timeline;
     char name[WAL_NAME_LEN], path[PG_PATH_LEN];
 
     assert(segment_size != 0);
     wal_name(0, (restore_plan_of(plan).end_lsn + segment_size - 1) / segment_size, segment_size, name);
-    buf_printf(&o->words,
-               "--restore_command=case %%f in %08X.history) kill -INT $(head -n 1 postmaster.pid); sleep 60; exit 126;;"
-               " *%s) exit 1;; esac; ",
-               (unsigned)restore_plan_of(plan).timeline + 1, name + 8); /* of any timeline */
+    buf_printf(&o->words, "--restore_command=case %%f in ");
+    if (promotes)
+        buf_printf(&o->words, "*.history) test $((0x$(basename %%f .history))) -le %u || exit 1;;", timeline);
+    else
+        buf_printf(&o->words, "%08X.history) kill -INT $(head -n 1 postmaster.pid); sleep 60; exit 126;;", timeline + 1);
+    buf_printf(&o->words, " *%s) exit 1;; esac; ", name + 8); /* of any timeline */
     if (!c->replayed) {
         buf_printf(&o->words, "%s", TAKE_FETCHED);
         backup_command(dirname(path_join(path, "", c->repository->config)), c->repository->stanza,
@@ -174,29 +179,34 @@ struct replay {
     struct fetch_ahead ahead;    /* without a directory, nothing is fetched ahead */
     uint64_t ahead_from;         /* the first segment that it expects; 0 none */
     bool partial;                /* the copy lacks some databases */
-    bool open, paused, shut_down, failed, misses_page;
+    bool promotes;               /* at the target, where it would otherwise pause */
+    bool open, paused, promoted, shut_down, failed, misses_page;
     char complaint[ERRMSG_LEN];
 };
 
 static bool start(struct copy *c, const json_t *plan, const struct controldata *limits, unsigned lock_workers,
-                  struct replay *ret)
+                  bool promotes, struct replay *ret)
 {
     char program[PG_PATH_LEN], path[PG_PATH_LEN];
-    const char *argv[PG_ARGV_MAX] = {path_join(program, c->bin_dir, "postgres"), "--hot_standby=on",
-                                     "--recovery_target_action=pause", "--archive_mode=off"};
+    const char *argv[PG_ARGV_MAX] = {path_join(program, c->bin_dir, "postgres"), "--hot_standby=on"};
     int log = open(path_join(path, c->home, "postgresql.log"), O_WRONLY | O_CREAT | O_TRUNC | O_APPEND, 0600);
     struct options o;
 
     server_options(c, plan, limits, &o);
-    add_restore_command(c, plan, limits->control.wal_segment_size, &o);
+    add_restore_command(c, plan, limits->control.wal_segment_size, promotes, &o);
+    ADD_OPTION(&o, "--recovery_target_action=%s", promotes ? "promote" : "pause");
+    /* With archive_mode on and no command, the new timeline's files wait for the agent's server. */
+    ADD_OPTION(&o, "--archive_mode=%s", promotes ? "on" : "off");
+    ADD_OPTION(&o, "--autovacuum=off");
     if (lock_workers > 0)
         ADD_OPTION(&o, "--%s=%u", lock_table_parameter(data_major(c->data_dir)), lock_workers);
     /* pgBackRest has synced each file already. Beside a live server, syncfs() would wait for that one's writes. */
     if (!c->beside && data_major(c->data_dir) >= 14)
         ADD_OPTION(&o, "--recovery_init_sync_method=syncfs");
-    argv_append(argv, 4, &o.words, o.n);
+    argv_append(argv, 2, &o.words, o.n);
     *ret = (struct replay){.log = fopen(path, "re"), .pid = -1, .segment_size = limits->control.wal_segment_size};
     ret->end_lsn = restore_plan_of(plan).end_lsn;
+    ret->promotes = promotes;
     ret->partial = restore_plan_of(plan).only != NULL;
     if (log >= 0 && ret->log != NULL)
         ret->pid = fork();
@@ -237,6 +247,7 @@ static void read_line(struct copy *c, struct replay *r, const char *line)
         (void)lsn_parse(word, &r->stopped_lsn);
     r->open |= strstr(line, "ready to accept read") != NULL;
     r->paused |= strstr(line, "Execute pg_wal_replay_resume()") != NULL;
+    r->promoted |= strstr(line, "ready to accept connections") != NULL;
     r->misses_page |= misses_page;
     r->failed |= misses_page || strstr(line, "insufficient parameter settings") != NULL;
     r->shut_down |= strstr(line, "database system is shut down") != NULL;
@@ -281,12 +292,17 @@ static void fetch_for_replay(const struct copy *c, const json_t *plan, struct re
     r->restored[0] = '\0';
 }
 
-/* Follows the log until the server has paused at the target, or is gone. */
+static bool has_arrived(const struct replay *r)
+{
+    return r->promotes ? r->promoted : r->open && r->paused;
+}
+
+/* Follows the log until the server has paused or promoted at the target, or is gone. */
 static bool watch(struct copy *c, const json_t *plan, struct replay *r)
 {
     char line[ERRMSG_LEN], lsn[LSN_LEN];
 
-    while (!r->failed && !(r->open && r->paused)) {
+    while (!r->failed && !has_arrived(r)) {
         r->failed = waitpid(r->pid, NULL, WNOHANG) != 0;
         clearerr(r->log);
         while (fgets(line, sizeof(line), r->log) != NULL)
@@ -301,14 +317,14 @@ static bool watch(struct copy *c, const json_t *plan, struct replay *r)
         poll(NULL, 0, POLL_MS);
     }
     lsn_text(r->stopped_lsn, lsn);
-    if (r->failed && (r->misses_page || r->open || !r->shut_down || r->stopped_lsn == 0))
+    if (r->failed && (r->promotes || r->misses_page || r->open || !r->shut_down || r->stopped_lsn == 0))
         return copy_fail(c, "the copy cannot replay to its target: %s", *r->complaint ? r->complaint : "it has ended");
-    if (!r->open) {
+    if (!r->open && !r->promotes) {
         snprintf(c->caveat, sizeof(c->caveat), "A transaction with more than 64 subtransactions was open at the "
                                                "target, so the copy cannot be read before the switch");
     }
     return r->stopped_lsn == restore_plan_of(plan).lsn ||
-           copy_fail(c, "the copy has paused at %s, which is not its target", lsn);
+           copy_fail(c, "the copy has stopped at %s, which is not its target", lsn);
 }
 
 /* Raises `limits` to the values in pg_control, and returns whether any grew. When replay finds that the primary has
@@ -376,17 +392,17 @@ static void find_user(struct copy *c)
     }
 }
 
-/* One run of the server. Returns whether it has paused at the target. */
+/* One run of the server. Returns whether it has reached the target. */
 static bool replay_once(struct copy *c, const json_t *plan, const struct controldata *limits, unsigned lock_workers,
-                        bool *ret_misses_page)
+                        bool promotes, bool *ret_misses_page)
 {
     char fetched[PG_PATH_LEN];
-    bool fetches = !c->replayed && fetched_wal_hand_over(c, fetched), paused = false;
+    bool fetches = !c->replayed && fetched_wal_hand_over(c, fetched), arrived = false;
     struct replay r;
     uint64_t reserve;
 
     (void)copy_free_bytes(c, &reserve);
-    if (start(c, plan, limits, lock_workers, &r)) {
+    if (start(c, plan, limits, lock_workers, promotes, &r)) {
         r.ahead = (struct fetch_ahead){.repository = c->repository,
                                        .get = archive_get_segment,
                                        .place = c->data_dir,
@@ -394,21 +410,21 @@ static bool replay_once(struct copy *c, const json_t *plan, const struct control
                                        .directory = fetches ? fetched : NULL,
                                        .spare_bytes = reserve + FETCHED_WAL_MARGIN,
                                        .needs_directory = true};
-        paused = watch(c, plan, &r);
+        arrived = watch(c, plan, &r);
         fetch_ahead_close(&r.ahead);
     }
     if (r.log != NULL)
         fclose(r.log);
     *ret_misses_page = r.misses_page;
-    return paused;
+    return arrived;
 }
 
-static bool replay_to_target(struct copy *c, const json_t *plan)
+static bool replay_to_target(struct copy *c, const json_t *plan, bool promotes)
 {
     struct controldata limits = {.has_limits = true}, now;
     char errmsg[ERRMSG_LEN] = "pg_control names no limits";
     unsigned lock_workers = 0;
-    bool paused = false;
+    bool arrived = false;
 
     if (mkdir(c->home, 0700) != 0 && chmod(c->home, 0700) != 0) /* whoever reaches the socket is trusted */
         return copy_fail(c, "cannot create %s: %s", c->home, strerror(errno));
@@ -417,7 +433,7 @@ static bool replay_to_target(struct copy *c, const json_t *plan)
     while (copy_stop(c) && copy_control(c, &now)) {
         bool misses_page;
 
-        if (!raise_limits(&limits, &now) && !paused)
+        if (!raise_limits(&limits, &now) && !arrived)
             return copy_fail(c, "%s", errmsg);
         if (copy_has_promoted(c, &now))
             return copy_fail(c, "the copy in %s has ended its recovery, and must be restored again", c->data_dir);
@@ -425,24 +441,31 @@ static bool replay_to_target(struct copy *c, const json_t *plan)
             return false;
         limits.control = now.control;
         (void)grow_lock_table(c, &limits, &lock_workers);
-        paused = replay_once(c, plan, &limits, lock_workers, &misses_page);
+        arrived = replay_once(c, plan, &limits, lock_workers, promotes, &misses_page);
         if (misses_page) /* a further attempt might begin behind that record */
             return false;
-        if (paused && !grow_lock_table(c, &limits, &lock_workers)) {
+        if (arrived && promotes)
+            return true;
+        if (arrived && !grow_lock_table(c, &limits, &lock_workers)) {
             find_user(c);
             return true;
         }
-        c->replayed |= paused;
+        c->replayed |= arrived;
         memcpy(errmsg, c->repository->errmsg, sizeof(errmsg));
     }
     return false;
 }
 
-bool copy_replay(struct copy *c, const json_t *plan)
+bool server_replay(struct copy *c, const json_t *plan, bool promotes)
 {
-    bool replayed_before = c->replayed, ok = replay_to_target(c, plan);
+    bool replayed_before = c->replayed, ok = replay_to_target(c, plan, promotes);
 
     c->replayed = replayed_before;
     fetched_wal_remove(c);
     return ok;
+}
+
+bool copy_replay(struct copy *c, const json_t *plan)
+{
+    return server_replay(c, plan, false);
 }

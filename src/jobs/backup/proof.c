@@ -107,11 +107,14 @@ void proof_sweep(struct backup_job *job, bool must_end)
 /* A shutdown in recovery does not always write the buffers, so a page that the backup has read while it was written may
  * be repaired only there. The end of recovery writes them. It also ends open transactions, and lets amcheck be
  * installed. */
-static bool end_recovery(struct copy *c, const json_t *plan)
+static bool replay_and_promote(struct proof *p)
 {
-    struct copy_promotion promotion = {.timeline = (uint32_t)restore_plan_of(plan).timeline + 1};
+    struct copy_promotion promotion = {.timeline = (uint32_t)restore_plan_of(p->plan).timeline + 1};
 
-    return copy_promote(c, plan, &promotion) != 0;
+    if (!copy_replay_through(&p->copy, p->plan, promotion.timeline))
+        return false;
+    p->reading = false;
+    return copy_promote(&p->copy, p->plan, &promotion) != 0;
 }
 
 static bool run_checksums(struct copy *c, struct proof_result *result)
@@ -147,10 +150,7 @@ static bool restore_and_check(struct backup_job *job, struct proof *p, const jso
 {
     struct copy *c = &p->copy;
 
-    if (!copy_restore(c, p->plan) || !copy_replay(c, p->plan))
-        return false;
-    p->reading = false;
-    if (!end_recovery(c, p->plan) || !remove_databases(c, left_out))
+    if (!copy_restore(c, p->plan) || !replay_and_promote(p) || !remove_databases(c, left_out))
         return false;
     return run_checksums(c, result) && proof_compare_pages(job, c, p->plan, left_out, result) &&
            amcheck_copy(c, left_out, result);

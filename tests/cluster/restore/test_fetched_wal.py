@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 from collections import Counter
 from contextlib import closing
@@ -14,6 +15,7 @@ from lab.features.backups import archive, backup, new_directory
 from lab.features.copies import Copy, Fetches, Site
 from lab.features.restore import restore
 from lab.features.rows_back import now, shop
+from lab.plain_postgres import bin_dir
 from lab.processes import environment, kill, run, wait_for
 from lab.sql import connect
 from lab.story import step
@@ -37,8 +39,8 @@ def write_segments(server, numbers):
     return names
 
 
-def switch_over(site, primary, name):
-    standby = site.standby(name, primary)
+def switch_over(site, primary, name, *settings):
+    standby = site.standby(name, primary, *settings)
     primary.stop()
     standby.promote()
     return standby
@@ -65,6 +67,28 @@ def test_a_rebuild_fetches_each_segment_once_and_none_of_earlier_timelines(site)
     assert [fetched[name] for name in written] == [1] * len(written)
     assert {name[:8] for name in fetched} == {"00000003", "00000004"}
     assert not left_over(copy)
+
+
+def test_a_rebuild_replays_once_and_takes_the_timeline_that_it_was_given(site):
+    primary = site.begin()
+    write_segments(primary, [1])
+    primary.stop()
+    primary.serve("max_connections=150")
+    target = primary.insert(2)
+    write_segments(primary, [3])
+    copy = Copy(site, "copy")
+    copy.planned = copy.do("plan", time_us=target, fresh=True)
+    later = switch_over(site, primary, "later", "max_connections=150")
+    write_segments(later, [4])
+
+    copy.do("through", timeline=2, fresh=True)
+    control = run([Path(bin_dir(), "pg_controldata"), copy.data]).stdout
+    assert re.search(r"cluster state: +shut down\n", control) and re.search(r"checkpoint's TimeLineID: +2\n", control)
+    copy.do("promote", timeline=2, replaces=1, fresh=True)
+    assert "restore" in Path(copy.data, "pg_wal/00000002.history").read_text()
+    assert Path(copy.data, "pg_wal/archive_status/00000002.history.ready").exists() and not left_over(copy)
+    copy.start()
+    assert copy.sql("SELECT n FROM t ORDER BY n") == [1, 2]
 
 
 @pytest.mark.parametrize("stage", ["plan", "replay"])

@@ -125,10 +125,10 @@ class Site:
         run(["mkdir", self.root / name])
         return self.root / name
 
-    def standby(self, name, source):
+    def standby(self, name, source, *settings):
         standby = Server(self, name)
         standby.clone(source)
-        return standby.serve()
+        return standby.serve(*settings)
 
     def close(self):
         for server in self.servers:

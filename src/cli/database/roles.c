@@ -193,6 +193,15 @@ static void find_password(struct import *im, const char *name, const json_t *ori
         json_add_text(role, "needs_password", verifier[0] != '\0' ? "it is an MD5 hash" : "it has none at the source");
 }
 
+/* The items of a list are already quoted in the catalog. Its "" is no valid name, and stands for an empty list. */
+static void append_setting_value(struct db *db, struct buf *sql, const char *setting, const char *value)
+{
+    if (text_listed(SQL_WORDS("search_path", "temp_tablespaces"), setting))
+        buf_printf(sql, "%s", same_text(value, "\"\"") ? "''" : value);
+    else
+        append_literal(db, sql, value);
+}
+
 /* Postpones the role's settings to the handover. The role applies them itself there, so it gets none that needs a
  * superuser. */
 static void copy_settings(struct import *im, const char *name, bool in_all_databases)
@@ -210,7 +219,9 @@ static void copy_settings(struct import *im, const char *name, bool in_all_datab
         }
         buf_printf(&sql, " SET ");
         append_identifier(&sql, setting);
-        buf_printf(&sql, " TO %s;", json_string_value(value));
+        buf_printf(&sql, " TO ");
+        append_setting_value(&im->control, &sql, setting, json_string_value(value));
+        buf_printf(&sql, ";");
         json_array_append_new(im->postponed, json_string_nocheck(buf_cstr(&sql)));
     }
 }

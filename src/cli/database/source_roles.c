@@ -1,5 +1,8 @@
 /* Reads the roles of the source server for `database import` (import.h). There can be thousands, so each query is about
- * all of them. */
+ * all of them.
+ *
+ * A role's name and settings are in the encoding of the database in which they were typed. So no query takes them
+ * apart; it would fail at a role that has nothing to do with this database. */
 
 #include "import.h"
 
@@ -8,15 +11,13 @@
 #include "pgquorum/base/json.h"
 
 #include <stdlib.h>
+#include <string.h>
 
 static const char roles_sql[] =
     "SELECT rolname, rolcanlogin, rolinherit, rolconnlimit, coalesce(to_json(rolvaliduntil)#>>'{}', 'infinity'),"
     " (SELECT string_agg(upper(substr(key, 4)), ', ') FROM json_each_text(to_json(r))"
     "  WHERE key ~ 'super|create|replication|bypassrls' AND value = 'true') FROM pg_roles r";
-/* Values that are lists are already quoted in the catalog. */
-static const char settings_sql[] =
-    "SELECT rolname, split_part(s, '=', 1), CASE WHEN s ~ '^(search_path|temp_tablespaces)=' AND v <> '\"\"' THEN v"
-    " ELSE quote_literal(v) END FROM pg_roles, unnest(rolconfig) s, substr(s, strpos(s, '=') + 1) v";
+static const char settings_sql[] = "SELECT rolname, unnest(rolconfig) FROM pg_roles";
 /* From PostgreSQL 16 a membership has options; one that limits it is not copied, and roles_report names it. */
 static const char members_sql[] =
     "SELECT DISTINCT pg_get_userbyid(roleid), rolname FROM pg_auth_members m JOIN pg_roles r ON r.oid = member"
@@ -43,6 +44,15 @@ static void add_verifiers(struct db *server, json_t *roles)
         json_object_set_new(json_object_get(roles, PQgetvalue(rows, i, 0)), "verifier", cell(rows, i, 1));
 }
 
+/* `setting` is NAME=VALUE. */
+static void add_setting(json_t *settings, const char *setting)
+{
+    const char *equals = strchr(setting, '=');
+
+    if (equals != NULL)
+        json_object_setn_new_nocheck(settings, setting, (size_t)(equals - setting), json_string_nocheck(equals + 1));
+}
+
 static json_t *read_roles(struct db *server)
 {
     result_auto *rows = DB_ROWS(server, roles_sql);
@@ -56,10 +66,8 @@ static json_t *read_roles(struct db *server)
 
         json_object_set_new_nocheck(roles, PQgetvalue(rows, i, 0), role);
     }
-    for (int i = 0; i < PQntuples(settings); i++) {
-        json_object_set_new_nocheck(part_of(roles, settings, i, "settings"), PQgetvalue(settings, i, 1),
-                                    cell(settings, i, 2));
-    }
+    for (int i = 0; i < PQntuples(settings); i++)
+        add_setting(part_of(roles, settings, i, "settings"), PQgetvalue(settings, i, 1));
     for (int i = 0; i < PQntuples(members); i++)
         json_array_append_new(part_of(roles, members, i, "members"), cell(members, i, 1));
     add_verifiers(server, roles);

@@ -396,6 +396,19 @@ def test_a_database_that_sets_another_client_encoding(make_cluster: Any) -> None
             node.sql("DROP DATABASE shop")
 
 
+def test_a_server_with_roles_in_another_encoding(make_cluster: Any) -> None:
+    (node,) = with_long_lease(init_cluster(make_cluster, size=1)).nodes
+    with source_of(node.cluster, SMALL + "GRANT SELECT ON t TO readers") as source:
+        source.sql("CREATE DATABASE other ENCODING LATIN1 LOCALE 'C' TEMPLATE template0")
+        source.sql('CREATE ROLE "andré" IN ROLE legacy', 'ALTER ROLE "andré" SET search_path = "café", "thé"',
+                   """ALTER ROLE "andré" SET app.drink = 'café'""", name="other")
+        source.sql("ALTER ROLE readers SET search_path = ''", 'ALTER ROLE shop SET search_path = "A b", public',
+                   r"ALTER ROLE readers SET application_name = 'a=b\''c'")
+        database(node, "import", source.uri())
+        settings = "SELECT rolconfig FROM pg_roles WHERE rolname IN ('readers', 'shop') ORDER BY rolname"
+        assert node.sql(settings) == source.sql(settings)
+
+
 def test_a_client_that_comes_and_goes_during_the_finish(make_cluster: Any) -> None:
     (node,) = with_long_lease(init_cluster(make_cluster, size=1)).nodes
     with source_of(node.cluster, "SELECT") as source:

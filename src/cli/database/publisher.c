@@ -175,6 +175,22 @@ static void check_owners(struct import *im)
     }
 }
 
+/* An enum's hash is that of its OID, which is another here. So the copy puts a row into another partition than the one
+ * that the source's changes name, and the worker would silently miss it. */
+static void check_partitions(struct import *im)
+{
+    result_auto *hashed = source_query(
+        im, "SELECT partrelid::regclass FROM pg_partitioned_table JOIN pg_opclass o ON o.oid = ANY (partclass)"
+            " WHERE partstrat = 'h' AND opcintype = 'anyenum'::regtype"
+            " AND partrelid IN (SELECT pg_partition_ancestors(c.oid)" PUBLISHED_TABLES ") LIMIT 1");
+
+    if (PQntuples(hashed) > 0) {
+        db_fail(im->setup, "%s is partitioned by the hash of an enum. Its rows belong to other partitions here than at "
+                           "the source, so replication would miss them. Partition it by a list, or by another column",
+                result_text(hashed, 0, 0));
+    }
+}
+
 void publisher_check(struct import *im)
 {
     db_auto replication = {.setup = im->setup};
@@ -188,6 +204,7 @@ void publisher_check(struct import *im)
     describe_login(im);
     open_for_replication(im, &replication);
     check_owners(im);
+    check_partitions(im);
     check_identities(im);
 }
 

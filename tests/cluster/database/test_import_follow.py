@@ -217,6 +217,9 @@ def test_the_source_is_never_harmed(make_cluster: Any) -> None:
         for change, undo, words in (
             ("ALTER ROLE shop NOREPLICATION", "ALTER ROLE shop REPLICATION", "attribute REPLICATION"),
             ("CREATE TABLE alien (); GRANT SELECT ON alien TO shop", "DROP TABLE alien", "does not own"),
+            ("SET ROLE shop; CREATE TABLE spread (m mood PRIMARY KEY) PARTITION BY HASH (m);"
+             " CREATE TABLE half PARTITION OF spread FOR VALUES WITH (MODULUS 2, REMAINDER 0); RESET ROLE",
+             "DROP TABLE spread", "public.spread is partitioned by the hash of an enum"),
             ("ALTER SYSTEM SET synchronous_standby_names = '*'", "ALTER SYSTEM RESET ALL", "in place of a standby"),
         ):
             source.sql(change, "SELECT pg_reload_conf()")

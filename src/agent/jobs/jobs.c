@@ -276,6 +276,9 @@ static json_t *host_json(const struct jobs *j, const struct job_request *request
     json_object_set(host, "dynamic", json_object_get(agent_dynconf(j->cfg.agent)->document, "postgresql"));
     json_add(host, "timeline", json_integer(s->lock.timeline));
     if (strcmp(request->kind, "check") == 0) {
+        const struct state_procedure *running = state_running_procedure(&s->procedures);
+
+        json_add_true(host, "restore_runs", running != NULL && same_text(running->kind, PROCEDURE_RESTORE));
         json_add(host, "abandoned", abandoned_timelines(s));
         /* Another archive_command may have discarded WAL, and received WAL may have closed a gap. Either repeats the
          * check at once. */

@@ -27,6 +27,7 @@
 #include "rebuild.h"
 #include "unmet.h"
 
+#include <libgen.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -204,11 +205,8 @@ static int restore(struct rebuild *r)
         return rv;
     r->copy.wal_dir = neighbour_path(r->wal_dir, s->data_dir, NEIGHBOUR_FETCHED_WAL);
     r->plan = rebuild_step(r, plan);
-    if (r->plan == NULL) {
-        if (!existed)
-            (void)rmdir(s->data_dir);
+    if (r->plan == NULL)
         return SETUP_FAILED;
-    }
     setup_say(s, "Restoring the backup %s into %s, up to %s. The last commit is that of %s%s.",
               restore_plan_of(r->plan).backup, s->data_dir,
               r->target.time_us != 0 ? copy_time_text(r->target.time_us, target) : "the end of the archive",
@@ -234,9 +232,25 @@ static int restore(struct rebuild *r)
     return rv;
 }
 
+/* Appends the directory and its parents, as far as they do not exist. */
+static void list_missing(json_t *paths, const char *directory)
+{
+    char path[PG_PATH_LEN];
+
+    for (char *at = path_join(path, "", directory); strlen(at) > 1 && access(at, F_OK) != 0; at = dirname(at))
+        json_array_append_new(paths, json_string_nocheck(at));
+}
+
+static void remove_if_empty(const json_t *paths)
+{
+    EACH_ITEM(paths, path)
+        (void)rmdir(json_string_value(path));
+}
+
 int from_backup(struct setup *s, json_t *secret)
 {
     struct rebuild r = {.s = s, .home = "/tmp/pgquorum-init-XXXXXX", .section = json_object(), .secret = secret};
+    json_auto_t *missing = json_array();
     int rv;
 
     rebuild_open(&r);
@@ -249,9 +263,14 @@ int from_backup(struct setup *s, json_t *secret)
         if (starts_with(member_text(r.info, "cipher"), BYTE_ORDER_MARK))
             setup_warn(s, "the backups' passphrase begins with a byte order mark (bytes EF BB BF): note that down");
         rv = r.info != NULL ? init_check_host(s, (unsigned)member_count(r.info, "major")) : SETUP_FAILED;
-        if (rv == 0)
+        if (rv == 0) {
+            list_missing(missing, s->data_dir);
+            list_missing(missing, s->directory);
             rv = restore(&r);
+        }
         json_decref(rebuild_step(&r, remove_home));
+        if (rv != 0 && !s->changed && s->lock_fd >= 0)
+            remove_if_empty(missing);
     }
     rebuild_close(&r);
     return rv;

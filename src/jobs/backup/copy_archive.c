@@ -181,6 +181,14 @@ static bool make_scratch(struct archive *a)
                   copy_fail(c, "cannot prepare %s", path));
 }
 
+/* A plan leaves the reserve to a live server even if the copy will overwrite it. */
+static uint64_t live_reserve(const char *directory)
+{
+    struct statvfs disk;
+
+    return statvfs(directory, &disk) == 0 ? volume_low_bytes((uint64_t)disk.f_blocks * disk.f_frsize) : 0;
+}
+
 /* Without a wal_dir, a segment goes into a file in memory. A search may read the whole archive, and `home` is on the
  * disk for whose writes Raft waits. */
 static int fetch(struct archive *a, const char *name)
@@ -191,6 +199,8 @@ static int fetch(struct archive *a, const char *name)
     if (a->scratch[0] == '\0' && !make_scratch(a))
         return -1;
     copy_say(a->copy, "reading the archive: %s", name);
+    if (p->directory != NULL)
+        fetched_wal_give_way(a->copy, live_reserve(p->directory));
     p->repository = a->copy->repository;
     p->get = archive_get_segment;
     p->place = a->scratch;
@@ -497,19 +507,18 @@ static void remove_foreign_files(struct archive *a, const char *directory)
     }
 }
 
-/* The segments leave room for the newest backup, and for a live server even if the copy will overwrite it. */
+/* The segments leave room for the newest backup. */
 static void keep_segments(struct archive *a)
 {
     const json_t *backups = json_object_get(a->info, "backups");
     const struct copy *c = a->copy;
-    struct statvfs disk;
 
-    if (!fetched_wal_create(c) || statvfs(c->wal_dir, &disk) != 0)
+    if (!fetched_wal_create(c))
         return;
     remove_foreign_files(a, c->wal_dir);
     a->segments.directory = c->wal_dir;
     a->segments.spare_bytes = backup_row_of(json_array_get(backups, json_array_size(backups) - 1)).size +
-                              volume_low_bytes((uint64_t)disk.f_blocks * disk.f_frsize) + FETCHED_WAL_MARGIN;
+                              live_reserve(c->wal_dir) + FETCHED_WAL_MARGIN;
 }
 
 bool archived_open_for_restore(struct archive *a, struct copy *c, uint32_t timeline)

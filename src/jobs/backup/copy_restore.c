@@ -243,6 +243,7 @@ bool copy_restore(struct copy *c, const json_t *plan)
         return true;
     if (!copy_may_change(c) || !copy_stop(c) || !restore(c, plan) || !copy_forget_member(c))
         return false;
+    fetched_wal_remove_inside(c);
     json_replace(&c->config, json_load_file(path_join(path, c->data_dir, KEPT_CONFIG_FILE), 0, NULL));
     (void)unlink(path);
     return copy_mark(c, plan, 0);

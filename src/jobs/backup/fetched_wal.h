@@ -22,10 +22,12 @@ bool fetched_wal_hand_over(const struct copy *c, char ret[PG_PATH_LEN]);
 /* Removes the last segments until the disk has room for this much, or none is left. */
 void fetched_wal_give_way(const struct copy *c, uint64_t bytes);
 void fetched_wal_remove(const struct copy *c);
+/* Only the directory in the copy. A backup may have one, whose files no plan has read. */
+void fetched_wal_remove_inside(const struct copy *c);
 
-/* A restore can end between its plan and its replay without a further job. So the regular check removes a wal_dir that
- * has not changed for some minutes, unless a process that still runs has claimed it. */
+/* A restore can end or wait before its replay without a further job. So the regular check removes a wal_dir if no
+ * restore runs, or if it has not changed for some minutes, unless a process that still runs has claimed it. */
 void fetched_wal_claim(const char *wal_dir);
-void fetched_wal_sweep(const char *wal_dir);
+void fetched_wal_sweep(const char *wal_dir, bool restore_runs);
 
 #endif

@@ -207,14 +207,15 @@ static bool check_all_parts(struct backup_job *job, struct proof *p, struct proo
 static bool read_repository(struct backup_job *job, struct proof *p, bool verify_files)
 {
     struct copy_target target = {.timeline = (uint32_t)member_count(job->arguments, "timeline"), .parts = &p->parts};
-    pid_t watcher = copy_watch_start(&p->copy, p->rate, WATCH_READS);
+    pid_t watcher;
     bool ok;
 
+    if (!verify_files && mkdir(p->root, 0700) == 0) /* first, so that the watcher can make the WAL give way */
+        p->copy.wal_dir = path_join(p->wal_dir, p->root, "wal");
+    watcher = copy_watch_start(&p->copy, p->rate, WATCH_READS);
     if (watcher < 0)
         return false;
     p->reading = true;
-    if (!verify_files && mkdir(p->root, 0700) == 0)
-        p->copy.wal_dir = path_join(p->wal_dir, p->root, "wal");
     p->plan = copy_plan(&p->copy, &target);
     if (p->plan == NULL && p->copy.tablespace_lsn != 0) { /* as far as is possible on this host */
         target.lsn = p->copy.tablespace_lsn;

@@ -155,8 +155,9 @@ void restore_sweep(const struct backup_job *job)
 {
     char wal_dir[PG_PATH_LEN];
 
+    neighbour_path(wal_dir, job->data_dir, NEIGHBOUR_FETCHED_WAL);
     if (job->data_dir[0] != '\0')
-        fetched_wal_sweep(neighbour_path(wal_dir, job->data_dir, NEIGHBOUR_FETCHED_WAL));
+        fetched_wal_sweep(wal_dir, member_flag(job->host, "restore_runs"));
 }
 
 static bool fail_unreadable(struct copy *c, const char *directory, const char *name)

@@ -5,6 +5,7 @@ import os
 import re
 import subprocess
 from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from pathlib import Path
 
@@ -134,14 +135,31 @@ def test_a_further_plan_uses_only_segments_that_are_the_archives(site):
     assert set(site.fetches.take()) & set(written) == {written[3]}
 
 
-def test_fetched_segments_give_way_on_a_small_disk(site):
+def test_fetched_wal_in_a_backup_is_not_replayed(site):
+    primary = site.begin()
+    later = f"{int(primary.archive(), 16) + 5:024X}"
+    run(["mkdir", Path(primary.data, "pgquorum.fetched")])
+    run(["truncate", "--size=16M", Path(primary.data, "pgquorum.fetched", later)])
+    primary.pgbackrest("backup")
+    assert later in write_segments(primary, range(6))
+    assert Copy(site, "copy", beside=True).pause_at().rows() == list(range(6))
+
+
+@pytest.fixture
+def disk(site):
+    """Of 800 MB, so the live server's reserve is 80."""
     if isolation.obstacle() or os.geteuid() != 0:
         pytest.skip("a small file system needs root and a mount namespace")
-    primary = site.begin()
-    written = write_segments(primary, range(12))
-    copy, disk = Copy(site, "copy", beside=True), site.directory("disk")
+    path = site.directory("disk")
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=800m", "tmpfs", path], check=True)
+    yield path
+    subprocess.run(["umount", "--lazy", path], check=True)
+
+
+def test_fetched_segments_give_way_on_a_small_disk(site, disk):
+    written = write_segments(site.begin(), range(12))
+    copy = Copy(site, "copy", beside=True)
     copy.data = str(disk / "data.restore-1")
-    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=800m", "tmpfs", disk], check=True)
     try:
         with step("the plan keeps the first segments, and the replay fetches the others again"):
             copy.planned = copy.do("plan")
@@ -162,7 +180,32 @@ def test_fetched_segments_give_way_on_a_small_disk(site):
             assert copy.rows() == list(range(12)) and written[6] in site.fetches.take()
     finally:
         kill(copy.pids)
-        subprocess.run(["umount", "--lazy", disk], check=True)
+
+
+def test_a_plan_gives_way_to_the_live_server_while_it_reads(site, disk):
+    written = write_segments(site.begin(), range(28))
+    copy, free = Copy(site, "copy", beside=True), site.root / "free"
+    copy.data = str(disk / "data.restore-1")
+    site.fetches.before(f"""if [ $name = {written[8]} ] && [ ! -e {disk}/growth ]; then
+            until [ -e {copy.wal_dir()}/{written[16]} ] && [ $(ls {copy.wal_dir()} | grep -c part) = 1 ]; do
+                sleep 0.05
+            done
+            cat /dev/zero >{disk}/growth; truncate -s -40M {disk}/growth
+        fi
+        [ $name != {written[26]} ] || df -m --output=avail {disk} | tail -n 1 >{free}""")
+    copy.step("plan")
+    assert int(free.read_text()) > 80
+
+
+def test_no_segment_is_kept_on_another_disk_than_a_linked_data_directory(site, disk):
+    write_segments(site.begin(), range(2))
+    copy = Copy(site, "copy")
+    run(["mkdir", disk / "data"])
+    run(["ln", "-s", disk / "data", copy.data])
+    copy.planned = copy.do("plan")
+    assert not left_over(copy)
+    copy.do("replay")
+    assert copy.rows() == [0, 1]
 
 
 def test_no_fetched_wal_stays_beside_a_member(make_cluster):
@@ -174,6 +217,19 @@ def test_no_fetched_wal_stays_beside_a_member(make_cluster):
     assert not fetched.exists() and not list(Path(primary.data).parent.glob("*/pgquorum.fetched"))
     restore(cluster, "cancel")
     assert restore(cluster, "--to", "FF/0", "--force", check=False).returncode == 1 and not fetched.exists()
+
+    with step("a restore is canceled during its plan"), ThreadPoolExecutor() as pool:
+        fetches = Fetches(new_directory(cluster, "programs"))
+        primary.kill_agent()
+        primary.environ = {"PATH": fetches.path}
+        primary.start()
+        cluster.settle()
+        fetches.before(f"[ -z \"$(ls {fetched} | grep -v part)\" ] || exec sleep 600")
+        command = pool.submit(restore, cluster, "--to=latest", "--force", check=False)
+        wait_for(lambda: list(fetched.glob("*[0-9A-F]")), "a fetched segment")
+        restore(cluster, "cancel")
+        assert command.result().returncode == 1
+        wait_for(lambda: not fetched.exists(), "the directory to be removed", 10)
 
     with step("the regular check removes what a restore has left long ago"):
         run(["mkdir", fetched])

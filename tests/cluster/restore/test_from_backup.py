@@ -153,6 +153,11 @@ def test_as_root_and_interrupted(make_cluster):
     places = [f"--data-dir={host.data}", f"--raft-data-dir={host.raft}", f"--bin-dir={bin_dir()}", "--name=m1"]
     command = [host.binary, "-c", host.config_path, *INIT, original.repository, "--no-start", *ports, *places]
 
+    elsewhere = [host.binary, "-c", f"{host.directory}/new/etc/m1.yml", *INIT, original.repository, *ports, *places[1:],
+                 f"--data-dir={host.directory}/new/lib/data", "--no-start", "--to=2100-01-01"]
+    assert "ends before" in subprocess.run(elsewhere, env=environment(), capture_output=True, text=True).stderr
+    assert host.files() == []
+
     process = subprocess.Popen(command, env=environment(), stderr=subprocess.PIPE, text=True)
     wait_for(lambda: Path(host.data, "base").exists(), "the restore to begin")
     process.terminate()

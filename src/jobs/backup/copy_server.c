@@ -66,11 +66,11 @@ static const char *const fixed_settings[] = {
     "logging_collector=off", "log_destination=stderr", "log_line_prefix=", "log_error_verbosity=default",
     "log_min_messages=warning", "lc_messages=C"};
 
-/* Recovery asks for a history file more than once. */
-#define TAKE_FETCHED                                                                    \
-    "case %f in *.history) cp " FETCHED_WAL "/%f \"%p\";; "                             \
-    "*) flock 9 9<" FETCHED_WAL "/%f" FETCH_PART "; mv -f " FETCHED_WAL "/%f \"%p\";; " \
-    "esac 2>/dev/null && exit; "
+/* The file also stays where it is until the log shows that recovery has passed it, or it would be fetched again. A
+ * linked pg_wal may be on another disk. */
+#define TAKE_FETCHED                                 \
+    "{ flock 9 9<" FETCHED_WAL "/%f" FETCH_PART "; " \
+    "ln -f " FETCHED_WAL "/%f \"%p\" || cp " FETCHED_WAL "/%f \"%p\"; } 2>/dev/null && exit; "
 
 /* PostgreSQL ends its recovery instead of pausing if it does not accept connections yet, and 12 does if the WAL ends
  * early. Before it changes anything, it asks for the next timeline's history file: the command then shuts it down.
@@ -176,6 +176,7 @@ struct replay {
     double total;                   /* its bytes */
     struct pace pace;
     char restored[WAL_NAME_LEN]; /* the last segment that recovery has taken; "" none */
+    bool has_advanced;           /* to that one, since fetches were last begun */
     struct fetch_ahead ahead;    /* without a directory, nothing is fetched ahead */
     uint64_t ahead_from;         /* the first segment that it expects; 0 none */
     bool partial;                /* the copy lacks some databases */
@@ -228,6 +229,16 @@ static bool start(struct copy *c, const json_t *plan, const struct controldata *
     return ret->pid > 0;
 }
 
+static void note_restored(struct replay *r, const char *name)
+{
+    char path[PG_PATH_LEN];
+
+    if (r->ahead.directory != NULL && r->restored[0] != '\0' && strcmp(r->restored, name) < 0)
+        (void)unlink(path_join(path, r->ahead.directory, r->restored));
+    snprintf(r->restored, sizeof(r->restored), "%.24s", name);
+    r->has_advanced = true;
+}
+
 static void read_line(struct copy *c, struct replay *r, const char *line)
 {
     bool misses_page = r->partial && copy_misses_page(c, line);
@@ -239,7 +250,7 @@ static void read_line(struct copy *c, struct replay *r, const char *line)
         segment_parse(word, r->segment_size, &(uint32_t){0}, &segment) && segment * r->segment_size < r->end_lsn) {
         double left = (double)(r->end_lsn - segment * r->segment_size);
 
-        snprintf(r->restored, sizeof(r->restored), "%.24s", word);
+        note_restored(r, word);
         r->total = left > r->total ? left : r->total;
         copy_say(c, "replaying WAL: %s", pace_text(&r->pace, 100 - 100 * left / r->total, r->total));
     }
@@ -282,14 +293,14 @@ static void fetch_for_replay(const struct copy *c, const json_t *plan, struct re
 {
     uint64_t segment;
 
-    if (r->ahead.directory == NULL || !segment_parse(r->restored, r->segment_size, &(uint32_t){0}, &segment))
+    if (r->ahead.directory == NULL || !r->has_advanced || !segment_parse(r->restored, r->segment_size, &(uint32_t){0}, &segment))
         return;
     if (r->ahead_from == 0 || segment < r->ahead_from) {
         r->ahead_from = segment;
         expect_segments(c, plan, r);
     }
     fetch_ahead_reached(&r->ahead, r->restored);
-    r->restored[0] = '\0';
+    r->has_advanced = false;
 }
 
 static bool has_arrived(const struct replay *r)

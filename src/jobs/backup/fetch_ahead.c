@@ -196,7 +196,7 @@ void fetch_ahead_expect(struct fetch_ahead *p, const json_t *names)
         if (json_object_get(p->positions, name) != NULL)
             continue;
         json_add(p->positions, name, json_integer((json_int_t)json_array_size(p->waiting)));
-        json_array_append(p->waiting, is_in_directory(p, name) ? json_null() : item);
+        json_array_append(p->waiting, item);
     }
 }
 
@@ -214,7 +214,7 @@ void fetch_ahead_reached(struct fetch_ahead *p, const char *name)
     for (size_t next = position + 1; next <= position + ahead; next++) {
         const char *wanted = json_string_value(json_array_get(p->waiting, next));
 
-        if (wanted == NULL)
+        if (wanted == NULL || is_in_directory(p, wanted))
             continue;
         if (start(p, wanted, next, true) == NULL)
             return;

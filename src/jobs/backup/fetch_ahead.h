@@ -38,7 +38,7 @@ struct fetch_ahead { /* starts zeroed */
     uint64_t spare_bytes;
     bool needs_directory; /* another process takes the files from there, so none goes into memory */
 
-    json_t *waiting;   /* the expected names; null for one that was begun, or is in the directory */
+    json_t *waiting;   /* the expected names; null for one that was begun */
     json_t *positions; /* in that array, by name */
     size_t reached_nr; /* calls of fetch_ahead_reached() for expected names */
     struct fetch_child children[FETCH_AHEAD_MAX + 1];

@@ -364,6 +364,22 @@ static void test_incremental_backups_keep_their_standby(void **unused)
     begin("incr", "from the standby n1");
 }
 
+static void test_a_backup_waits_for_the_checkpoint_of_a_new_primary(void **unused)
+{
+    (void)unused;
+    s[0].checkpoint_pending = true;
+    begin("full", NULL);
+    assert_string_equal(newest()->member, "");
+    s[0].checkpoint_pending = false;
+    after(0);
+    expect_said("from the standby n1");
+    complete_on(1);
+    s[0].checkpoint_pending = true;
+    begin("incr", NULL);
+    after(60000);
+    expect_said("from the standby n1");
+}
+
 static void test_a_full_backup_changes_the_standby(void **unused)
 {
     (void)unused;
@@ -1636,6 +1652,7 @@ int main(int argc, char **argv)
         TEST(test_falls_back_to_the_primary_and_then_fails),
         TEST(test_a_damaged_member_is_not_backed_up),
         TEST(test_incremental_backups_keep_their_standby),
+        TEST(test_a_backup_waits_for_the_checkpoint_of_a_new_primary),
         TEST(test_a_full_backup_changes_the_standby),
         TEST(test_a_standby_that_is_far_behind_is_not_kept),
         TEST(test_a_damaged_standby_is_not_kept),

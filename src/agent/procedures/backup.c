@@ -20,10 +20,11 @@
 #include <string.h>
 
 enum { ATTEMPTS = 5,
-       FAILURES_MAX = 2,    /* backups that fail in a row, perhaps because of their source */
-       LAG_MAX = 256 << 20, /* bytes; pgBackRest waits for its source to replay them */
-       PAUSE_MS = 3000,     /* for a failover to show */
-       STREAM_MS = 10000 }; /* for a standby that has just started: it reads the archive before it streams */
+       FAILURES_MAX = 2,      /* backups that fail in a row, perhaps because of their source */
+       LAG_MAX = 256 << 20,   /* bytes; pgBackRest waits for its source to replay them */
+       CHECKPOINT_MS = 60000, /* for that of a new primary */
+       PAUSE_MS = 3000,       /* for a failover to show */
+       STREAM_MS = 10000 };   /* for a standby that has just started: it reads the archive before it streams */
 
 const char *backup_refusal(const struct state *s, json_t *arguments)
 {
@@ -169,6 +170,11 @@ static void choose(struct procedure_call *c, const struct backup_settings *setti
     if (clock_doubted(primary) && c->given.backup.scheduled) { /* as after a failover */
         procedure_say(c, "Canceled: the clock of %s may be wrong", primary->name);
         procedure_end(c, PROCEDURE_CANCELED, "");
+        return;
+    }
+    /* pgBackRest fails while pg_control has the former timeline, and the next attempt would read the primary. */
+    if (primary->status->checkpoint_pending && c->waited_ms < CHECKPOINT_MS) {
+        procedure_wait(c, primary, "the checkpoint after its promotion has not ended");
         return;
     }
     if (settings->type == REPOSITORY_MEMBER)

@@ -178,6 +178,8 @@ LAYERS = [
           benchmarks("backup --released", "backup --by-hand", "rejoin", "scrub", "import", "import --follow")),
     Layer("bench-rebuild", SEARCH, ALONE, "root models minio", benchmarks("rebuild")),
     Layer("bench-wide", SEARCH, ALONE, "root models", benchmarks("wide")),
+    Layer("bench-databases", SEARCH, ALONE, "models pg15 pg17", benchmarks(
+        "everyday", "backup --databases 100", "scrub --databases 100", "upgrade --databases 60", "import --roles")),
     Layer("bench-outage", SEARCH, ALONE, "root models minio", benchmarks(
         "loaded --repeat 2", "power-cut", "archive --repeat 5", "pgbouncer --calm-seconds 10")),
     Layer("bench-writes", SEARCH, ALONE, "root models", benchmarks("writes --minutes 5")),

@@ -17,7 +17,7 @@ struct copy {
     const char *member_dir;  /* the member's data directory: data_dir itself, or a neighbour of it (neighbours.h) */
     const char *bin_dir;     /* "": PATH is searched */
     const char *home;        /* is created; for the server's socket and log, and a plan's working files */
-    const char *wal_dir;     /* beside data_dir; a plan leaves the WAL there for the replay (fetched_wal.h). NULL none */
+    const char *wal_dir;     /* beside data_dir; a plan leaves its WAL there (fetched_wal.h). NULL none */
     const char *own_wal;     /* the member's pg_wal, whose history the archive must agree with; NULL none */
     const json_t *abandoned; /* for copy_window(): the IDs of timelines whose successors may need a failover note */
     bool expects_fork;       /* for copy_window(): the archive must reach the point of the last promotion */
@@ -73,8 +73,10 @@ enum visit_result { VISIT_GO_ON,
 struct wal_visitor {
     /* A reading begins, and replaces any earlier one. Unless it is the last, `record` may ask for another. */
     void (*begin)(void *ctx, bool is_last);
-    enum visit_result (*record)(void *ctx, const struct wal_record *record); /* as for wal_walk_whole() */
-    void (*gap)(void *ctx, const char *segment);                             /* it is missing or damaged; later ones follow */
+    /* As for wal_walk_whole(). */
+    enum visit_result (*record)(void *ctx, const struct wal_record *record);
+    /* That segment is missing or damaged, and later ones follow. */
+    void (*gap)(void *ctx, const char *segment);
     void *ctx;
 };
 /* Visits the archived WAL of the target's timeline and its ancestors, from some record before the target's time to the

@@ -403,7 +403,8 @@ static bool find_restore_point(struct search *s)
 /* Finds the last record to replay on top of this backup. It is an error if the WAL ends before the target. */
 static bool find_cut(struct search *s, const json_t *backup)
 {
-    uint64_t size = s->archive.segment_size, first = s->start_lsn / size, gap = first, newest = search_newest_segment(s), end;
+    uint64_t size = s->archive.segment_size, first = s->start_lsn / size, gap = first;
+    uint64_t newest = search_newest_segment(s), end;
     char name[WAL_NAME_LEN], time[COPY_TIME_LEN], lsn[LSN_LEN];
     struct copy *c = s->archive.copy;
     uint64_t reachable_us;

@@ -1,8 +1,8 @@
 /* Reads all archived records since a time (copy_read_wal).
  *
- * A visitor may need earlier records too, such as those of a transaction that was open at that time. How many shows only
- * while it reads. So the first reading begins as many segments before that time as follow it, and each further one four
- * times as many. The work then stays in proportion to the period, or to what the visitor really needs. */
+ * A visitor may need earlier records too, such as those of a transaction that was open at that time. How many shows
+ * only while it reads. So the first reading begins as many segments before that time as follow it, and each further one
+ * four times as many. The work then stays in proportion to the period, or to what the visitor really needs. */
 
 #include "copy_search.h"
 

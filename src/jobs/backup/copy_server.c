@@ -91,7 +91,8 @@ static void add_restore_command(const struct copy *c, const json_t *plan, uint64
     if (promotes)
         buf_printf(&o->words, "*.history) test $((0x$(basename %%f .history))) -le %u || exit 1;;", timeline);
     else
-        buf_printf(&o->words, "%08X.history) kill -INT $(head -n 1 postmaster.pid); sleep 60; exit 126;;", timeline + 1);
+        buf_printf(&o->words, "%08X.history) kill -INT $(head -n 1 postmaster.pid); sleep 60; exit 126;;",
+                   timeline + 1);
     buf_printf(&o->words, " *%s) exit 1;; esac; ", name + 8); /* of any timeline */
     if (!c->replayed) {
         buf_printf(&o->words, "%s", TAKE_FETCHED);
@@ -293,7 +294,8 @@ static void fetch_for_replay(const struct copy *c, const json_t *plan, struct re
 {
     uint64_t segment;
 
-    if (r->ahead.directory == NULL || !r->has_advanced || !segment_parse(r->restored, r->segment_size, &(uint32_t){0}, &segment))
+    if (r->ahead.directory == NULL || !r->has_advanced ||
+        !segment_parse(r->restored, r->segment_size, &(uint32_t){0}, &segment))
         return;
     if (r->ahead_from == 0 || segment < r->ahead_from) {
         r->ahead_from = segment;

@@ -114,7 +114,7 @@ static struct fetch_child *start(struct fetch_ahead *p, const char *name, size_t
     struct fetch_child *child = FIND_BY(p->children, LENGTH_OF(p->children), pid, 0);
     bool in_directory = fits_directory(p);
     pid_t parent = getpid(), pid;
-    fd_auto fd = -1;
+    int fd;
 
     if (child == NULL || (!in_directory && !fits_memory(p)))
         return NULL;
@@ -130,11 +130,11 @@ static struct fetch_child *start(struct fetch_ahead *p, const char *name, size_t
             (void)setpriority(PRIO_PROCESS, 0, getpriority(PRIO_PROCESS, 0) + AHEAD_NICE);
         _exit(getppid() == parent && fill(p, child, fd) ? 0 : 1);
     }
+    if (pid < 0 || in_directory) /* only the child may keep the file's lock */
+        close(fd);
     if (pid < 0)
         return NULL;
     child->pid = pid;
-    if (!in_directory)
-        fd = -1; /* the entry has it */
     return child;
 }
 

@@ -1,8 +1,8 @@
 /* Fetches files of the WAL archive ahead of their reader, several at a time. One fetch from a distant bucket spends
- * most of its time on round trips.
+ * most of its time on round trips. Blocking.
  *
  * The reader names the files in the order in which it expects to need them. Each fetch is a child process, whose
- * failure is no error: the file is fetched again if the reader does need it, and only that attempt reports. Blocking. */
+ * failure is no error: the file is fetched again if the reader does need it, and only that attempt reports. */
 #ifndef PGQUORUM_BACKUP_FETCH_AHEAD_H
 #define PGQUORUM_BACKUP_FETCH_AHEAD_H
 

@@ -14,9 +14,7 @@ def names_in(path: Path) -> set[str]:
 
 def of_mutants() -> set[str]:
     text = (TESTS / "mutants/list").read_text()
-    of_copies = re.findall(r"^unit: copy_driver (.*)", text, re.MULTILINE)
-    return {*re.findall(r"^unit: pgquorum (.*)", text, re.MULTILINE),
-            *(f"restore/test_copy.py::{name}" for name in of_copies)}
+    return set(re.findall(r"^unit: (?:pgquorum|copy_driver) (.*)", text, re.MULTILINE))
 
 
 def named() -> set[str]:

@@ -39,7 +39,7 @@ static void read_until_paused(void)
 /* Like pgBackRest, the writer does not repeat a short write. */
 static void test_a_pause_cuts_no_write_into_a_pipe_short(void **state)
 {
-    struct copy copy = {0};
+    struct copy copy = {.data_dir = "/nonexistent"};
     size_t received = 0;
     pid_t writer, watcher;
     int ends[2];

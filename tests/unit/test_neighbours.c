@@ -128,6 +128,7 @@ static void each_row_yields_only_to_its_proofs(void **state)
         {DATA ".pgquorum-proof", PROOF_RELEASED, false},
         {DATA ".restore-12", PROOF_RELEASED, false},
         {DATA ".restore-12.tablespaces-1700000000", PROOF_RELEASED, false},
+        {DATA ".pgquorum-fetched", 0, false},
         {DATA ".upgrade", PROOF_UNUSED, false},
         {DATA ".unarchived-7300000000000000000", 0, false},
         {DATA ".pgquorum-empty", 0, false},

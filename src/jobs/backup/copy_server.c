@@ -115,6 +115,8 @@ void server_options(const struct copy *c, const json_t *plan, const struct contr
         ADD_OPTION(ret, "--%s=%lld", limit_names[i], (long long)pgconf_control_limit(limits, limit_names[i]));
     ADD_OPTION(ret, "--min_wal_size=%" PRIu64 "MB", MAX(two_segments, COPY_MIN_WAL_SIZE) >> 20);
     ADD_OPTION(ret, "--max_wal_size=%" PRIu64 "MB", MAX(two_segments, COPY_MAX_WAL_SIZE) >> 20);
+    if (data_major(c->data_dir) >= 15)
+        ADD_OPTION(ret, "--archive_library=");
     if (data_major(c->data_dir) >= 17) /* a login trigger that writes would refuse every login */
         ADD_OPTION(ret, "--event_triggers=off");
     if (data_major(c->data_dir) >= 18)

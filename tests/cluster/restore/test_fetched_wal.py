@@ -92,6 +92,21 @@ def test_a_rebuild_replays_once_and_takes_the_timeline_that_it_was_given(site):
     assert copy.sql("SELECT n FROM t ORDER BY n") == [1, 2]
 
 
+@pytest.mark.postgresql("archive_library")
+def test_a_rebuild_does_not_run_the_archive_library_of_the_original(site):
+    primary, elsewhere = site.begin(), site.directory("elsewhere")
+    with open(Path(primary.data, "postgresql.auto.conf"), "a", encoding="utf-8") as file:  # as a standby may have it
+        file.write(f"archive_library = 'basic_archive'\nbasic_archive.archive_directory = '{elsewhere}'\n")
+    primary.pgbackrest("backup")
+    write_segments(primary, [1])
+    copy = Copy(site, "copy")
+    copy.planned = copy.do("plan", fresh=True)
+
+    copy.do("through", timeline=2, fresh=True)
+    assert not os.listdir(elsewhere)
+    assert Path(copy.data, "pg_wal/archive_status/00000002.history.ready").exists()
+
+
 @pytest.mark.parametrize("stage", ["plan", "replay"])
 def test_later_segments_are_fetched_while_one_is_slow(site, stage):
     written = write_segments(site.begin(), range(16))

@@ -24,6 +24,7 @@
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/config/backup.h"
+#include "pgquorum/pgdata/pgparse.h"
 #include "rebuild.h"
 #include "unmet.h"
 
@@ -32,6 +33,8 @@
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
+
+#define PREPARED_LIMIT "max_prepared_transactions"
 
 /* ---- the steps, each in a process of the agent's user; NULL is a failure ---- */
 
@@ -94,17 +97,24 @@ static json_t *replay(struct rebuild *r)
     return json_is_object(r->copy.config) ? r->copy.config : json_object();
 }
 
+/* If prepared transactions are open, the result has the original's limit for them. */
 static json_t *promote(struct rebuild *r)
 {
     struct copy_promotion promotion = {.timeline = new_timeline(r)};
     buf_auto sql = {.max = 1 << 16};
+    char prepared[PG_PATH_LEN];
+    struct controldata data;
 
     if (cli_flag(r->s->cli, "original-gone"))
         promotion.replaces = (uint32_t)restore_plan_of(r->plan).head;
     promotion.no_workers = !cli_flag(r->s->cli, "original-gone");
     rebuild_statements(r, &sql);
     promotion.sql = buf_cstr(&sql);
-    return !sql.failed && copy_promote(&r->copy, r->plan, &promotion) != 0 ? json_object() : NULL;
+    if (sql.failed || copy_promote(&r->copy, r->plan, &promotion) == 0 || !copy_control(&r->copy, &data))
+        return NULL;
+    if (directory_holds_only(path_join(prepared, r->copy.data_dir, "pg_twophase"), NULL))
+        return json_object();
+    return json_pack("{s:I}", PREPARED_LIMIT, (json_int_t)data.max_prepared_transactions);
 }
 
 static json_t *undo(struct rebuild *r)
@@ -189,6 +199,20 @@ static void show_target_in_zones(struct rebuild *r)
         target_show_in_file_zones(r->s->data_dir, &r->to, r->s->json ? r->s->cli->io.err : r->s->cli->io.out);
 }
 
+/* The settings are older than the rows, and PostgreSQL does not start without room for each prepared transaction. */
+static void fit_prepared_transactions(struct rebuild *r, json_t *needed)
+{
+    json_t *parameters = section_at(r->description, "config.bootstrap.dcs.postgresql.parameters");
+    const json_t *given = json_object_get(parameters, PREPARED_LIMIT);
+    json_int_t limit = json_is_string(given) ? strtoll(json_string_value(given), NULL, 0) : json_integer_value(given);
+
+    if (limit >= json_integer_value(needed))
+        return;
+    json_object_set(parameters, PREPARED_LIMIT, needed);
+    setup_warn(r->s, "prepared transactions are open, so " PREPARED_LIMIT " is raised to %lld; see pg_prepared_xacts",
+               (long long)json_integer_value(needed));
+}
+
 static int restore(struct rebuild *r)
 {
     struct setup *s = r->s;
@@ -221,6 +245,8 @@ static int restore(struct rebuild *r)
         show_target_in_zones(r);
     if (r->config != NULL && rebuild_describe(r) == 0)
         promoted = rebuild_step(r, promote);
+    if (json_object_get(promoted, PREPARED_LIMIT) != NULL)
+        fit_prepared_transactions(r, json_object_get(promoted, PREPARED_LIMIT));
     rv = promoted != NULL ? setup_write(s, r->description) : SETUP_FAILED;
     if (rv == 0)
         not_back_record(r);

@@ -98,6 +98,8 @@ bool copy_replay(struct copy *c, const json_t *plan);
 #define COPY_PORT "5432"
 #define COPY_LOCK_TIMEOUT "lock_timeout=5s" /* a paused copy never releases a lock */
 bool copy_stop(struct copy *c);
+struct controldata;
+bool copy_control(struct copy *c, struct controldata *ret);
 
 struct copy_promotion {
     uint32_t timeline; /* reserved, and above all in the archive */

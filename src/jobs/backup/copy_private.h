@@ -31,7 +31,6 @@ bool copy_delete(struct copy *c, const char *path, enum deletion_proof proof); /
 bool copy_remove_scratch(struct copy *c, const char *path);
 /* Runs one of PostgreSQL's programs, argv[0]. All that it prints is in *output, to be closed in any case. */
 bool copy_run(struct copy *c, const char *const *argv, const char *input, struct buf *output);
-bool copy_control(struct copy *c, struct controldata *ret);
 /* The free space on the disk of data_dir. *ret_reserve is the share of it that a copy `beside` a live server leaves. */
 uint64_t copy_free_bytes(const struct copy *c, uint64_t *ret_reserve);
 /* Removes fetched WAL until that disk has room for this much and for the reserve. */

@@ -125,6 +125,25 @@ def test_memory_settings_that_do_not_fit_this_host(make_cluster):
     assert (host.value("SHOW shared_buffers"), host.value("SHOW work_mem")) == ("128MB", "4MB")
 
 
+def test_a_prepared_transaction_that_the_settings_of_the_backup_do_not_allow(make_cluster):
+    original = backed_up_cluster(make_cluster, size=1)
+    (old,) = original.nodes
+    original.cli("edit-config", "--force", "-p", "max_prepared_transactions=5")
+    original.cli("restart", "--force")
+    original.settle()
+    old.sql("CREATE TABLE t (n int)")
+    old.sql("BEGIN; INSERT INTO t VALUES (2); PREPARE TRANSACTION 'open'")
+    old.sql("INSERT INTO t VALUES (1)")
+    archive(original)
+    old.stop()
+
+    host = Host(make_cluster(size=0), "m1")
+    assert "max_prepared_transactions is raised to 5" in str(host.setup(*INIT, original.repository)["warnings"])
+    host.complete(*INIT, original.repository, changed=False)
+    host.sql("COMMIT PREPARED 'open'")
+    assert sorted(rows(host)) == [1, 2]
+
+
 def test_a_secret_in_the_access_rules_is_not_published(make_cluster):
     original = backed_up_cluster(make_cluster, size=1)
     (old,) = original.nodes

@@ -429,6 +429,25 @@ static void test_a_standby_on_which_backups_fail_is_not_kept(void **unused)
     begin("incr", "from the standby n2");
 }
 
+static void test_the_last_standby_is_awaited_while_its_server_starts(void **unused)
+{
+    static const enum pg_state states[] = {PG_STOPPED, PG_STARTING, PG_RESTARTING, PG_RUNNING};
+
+    (void)unused;
+    back_up_from_n1();
+    for (size_t i = 0; i < sizeof(states) / sizeof(states[0]); i++) {
+        s[1].state = states[i];
+        s[1].streaming = false;
+        begin("incr", NULL);
+        after(2000);
+        s[1].state = PG_RUNNING;
+        s[1].streaming = true;
+        after(2000);
+        expect_said("from the standby n1");
+        complete_on(1);
+    }
+}
+
 static void test_the_last_standby_is_awaited_for_a_moment(void **unused)
 {
     (void)unused;
@@ -1658,6 +1677,7 @@ int main(int argc, char **argv)
         TEST(test_a_damaged_standby_is_not_kept),
         TEST(test_a_standby_on_which_backups_fail_is_not_kept),
         TEST(test_the_last_standby_is_awaited_for_a_moment),
+        TEST(test_the_last_standby_is_awaited_while_its_server_starts),
         TEST(test_a_standby_that_has_just_started_is_awaited),
         TEST(test_a_standby_that_never_streams_is_given_up),
         TEST(test_a_failover_is_no_fault_of_the_standby),

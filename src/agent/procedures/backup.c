@@ -135,11 +135,12 @@ static bool standby_awaited(struct procedure_call *c, const struct procedure_mem
         return false;
     EACH_MEMBER(c, m)
     {
-        bool preferred = is_preferred(c->view, m, type);
-        bool starts = m->status != NULL && m->status->in_archive_recovery;
+        bool answers = m->status != NULL;
+        bool may_return = answers ? !m->leader && !m->status->streaming : member_just_silent(m);
+        bool starts = answers && m->status->in_archive_recovery;
 
-        if (!m->barred && ((starts && (chosen == NULL || preferred)) || (member_just_silent(m) && preferred))) {
-            procedure_wait(c, m, starts ? "it does not stream" : "it does not answer");
+        if (!m->barred && ((starts && chosen == NULL) || (may_return && is_preferred(c->view, m, type)))) {
+            procedure_wait(c, m, answers ? "it does not stream" : "it does not answer");
             return true;
         }
     }

@@ -383,7 +383,7 @@ void config_outcome_record(const struct config_outcome *outcome, bool stored)
             json_array_append(names, json_object_get(member, "name"));
         json_add_text(row, "detail", detail);
         json_array_append_new(result_list(cli, "settings"), row);
-        if (result_of(change) == RESULT_REFUSED)
+        if (result_of(change) == RESULT_REFUSED && !cli_flag(cli, "no-check"))
             result_fail(cli, "%s: %s: %s", result, path, detail);
         else if (result_of(change) > RESULT_RESTART)
             result_warn(cli, "%s: %s: %s", result, path, detail);

@@ -167,6 +167,7 @@ def test_edit_config(make_cluster):
     assert ask("-p", "work_mem=9MB", "--force")["settings"] == []
     later = ask("-p", "shared_buffers=20MB", "-p", "wrok_mem=1MB", "--force", changed=True)
     assert later["restart_needed"] and later["version"] > stored["version"] and "wrok_mem" in later["warnings"][0]
+    assert "work_mem" in ask("-p", "work_mem=much", "--no-check", "--force", changed=True)["warnings"][0]
 
 
 def test_certificate(make_cluster):

@@ -152,7 +152,7 @@ def logs(primary, witness):
         try:
             wait_for(lambda: "agent    | " in output.read_text(), "the first lines")
             for seconds in ("1.01", "1.02"):
-                say(primary, "psql", "-c", f"SELECT pg_sleep({seconds})")
+                say(primary, "psql", "-c", "SET log_min_duration_statement = '1s'", "-c", f"SELECT pg_sleep({seconds})")
                 wait_for(lambda: f"pg_sleep({seconds})" in output.read_text(), "the slow statement")
         finally:
             follower.terminate()

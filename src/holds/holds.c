@@ -115,14 +115,14 @@ uint64_t wrap_engine_due_ms(const struct engine *e)
         block(kind ".after_job");                   \
         return result;                              \
     }
-#define COPY(stage, function)                                \
-    WRAP(function);                                          \
-    bool wrap_##function(struct copy *c, const json_t *plan) \
-    {                                                        \
-        block("copy.before_" stage);                         \
-        bool ok = real_##function(c, plan);                  \
-        block("copy.after_" stage);                          \
-        return ok;                                           \
+#define COPY(stage, function)                                               \
+    WRAP(function);                                                         \
+    bool wrap_##function(struct copy *c, const json_t *plan, bool promotes) \
+    {                                                                       \
+        block("copy.before_" stage);                                        \
+        bool ok = real_##function(c, plan, promotes);                       \
+        block("copy.after_" stage);                                         \
+        return ok;                                                          \
     }
 #define STEP(kind, step)
 #define APPLY(point, function)             \

@@ -24,7 +24,7 @@ static json_t *run(struct copy *c, const char *step, const json_t *in)
     if (strcmp(step, "plan") == 0)
         return copy_plan(c, &target);
     if (strcmp(step, "replay") == 0)
-        return copy_restore(c, plan) && copy_replay(c, plan)
+        return copy_restore(c, plan) && copy_replay(c, plan, false)
                    ? json_pack("{s:s, s:s}", "user", c->user, "caveat", c->caveat)
                    : NULL;
     if (strcmp(step, "through") == 0)

@@ -93,8 +93,9 @@ bool copy_verify(struct copy *c, const json_t *plan, const char *advice);
 /* Overwrites data_dir, unless that holds the copy of this plan already. The member's own server must be stopped. */
 bool copy_restore(struct copy *c, const json_t *plan);
 /* Leaves a server that has paused at the target. It takes connections only at a socket in `home`, with COPY_PORT.
- * If PostgreSQL cannot accept connections there, the server is stopped, and `caveat` says so. */
-bool copy_replay(struct copy *c, const json_t *plan);
+ * If PostgreSQL cannot accept connections there, the server is stopped, and `caveat` says so. Only
+ * copy_replay_through() sets `promotes`. */
+bool copy_replay(struct copy *c, const json_t *plan, bool promotes);
 #define COPY_PORT "5432"
 #define COPY_LOCK_TIMEOUT "lock_timeout=5s" /* a paused copy never releases a lock */
 bool copy_stop(struct copy *c);

@@ -106,8 +106,6 @@ enum { COPY_MIN_WAL_SIZE = 80 << 20,
 /* The arguments of a server that contacts nobody, for recovery up to the plan's target or, without a plan, to the end
  * of pg_wal. They override postgresql.auto.conf, and no other file is read. Close ret->words. */
 void server_options(const struct copy *c, const json_t *plan, const struct controldata *limits, struct options *ret);
-/* copy_replay(), or with `promotes` the same up to a server that has ended its recovery at the target. */
-bool server_replay(struct copy *c, const json_t *plan, bool promotes);
 /* The next start recovers without ever becoming a standby. */
 bool server_signal_recovery(struct copy *c);
 

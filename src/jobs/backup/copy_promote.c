@@ -178,7 +178,7 @@ bool copy_replay_through(struct copy *c, const json_t *plan, uint32_t timeline)
     path_join(wal, c->data_dir, "pg_wal");
     return may_promote(c, plan) && copy_mark(c, plan, timeline) &&
            prepare_recovery(c, wal, (uint32_t)restore_plan_of(plan).timeline, timeline) &&
-           server_replay(c, plan, true) && copy_stop(c);
+           copy_replay(c, plan, true) && copy_stop(c);
 }
 
 uint64_t copy_promote(struct copy *c, const json_t *plan, const struct copy_promotion *p)

@@ -471,16 +471,11 @@ static bool replay_to_target(struct copy *c, const json_t *plan, bool promotes)
     return false;
 }
 
-bool server_replay(struct copy *c, const json_t *plan, bool promotes)
+bool copy_replay(struct copy *c, const json_t *plan, bool promotes)
 {
     bool replayed_before = c->replayed, ok = replay_to_target(c, plan, promotes);
 
     c->replayed = replayed_before;
     fetched_wal_remove(c);
     return ok;
-}
-
-bool copy_replay(struct copy *c, const json_t *plan)
-{
-    return server_replay(c, plan, false);
 }

@@ -250,7 +250,7 @@ json_t *job_restore_copy(struct backup_job *job)
     if (!copy_may_change(&c))
         return NULL;
     fetched_wal_claim(c.wal_dir);
-    if ((c.replayed || (job_configure(job) && restore_files(job, &c, plan))) && copy_replay(&c, plan) &&
+    if ((c.replayed || (job_configure(job) && restore_files(job, &c, plan))) && copy_replay(&c, plan, false) &&
         (!c.beside || is_self_contained(&c, c.data_dir)))
         return restore_result_json((struct restore_result){.socket = c.home, .user = c.user, .caveat = c.caveat});
     memcpy(errmsg, job->repository.errmsg, sizeof(errmsg));

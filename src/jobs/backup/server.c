@@ -73,13 +73,16 @@ static bool listens(const json_t *endpoint)
     return connected;
 }
 
+/* An empty path would mean that the server does not listen yet, so a witness names another directory. */
 static _Noreturn void announce(struct backup_job *job, const json_t *endpoint)
 {
+    const char *path = job->data_dir[0] != '\0' ? job->data_dir : job->directory;
+
     while (!listens(endpoint))
         poll(NULL, 0, POLL_MS);
-    job_print("serves", json_string(job->data_dir));
+    job_print("serves", json_string(path));
     for (;;) {
-        job_progress("serving %s", job->data_dir);
+        job_progress("serving %s", path);
         poll(NULL, 0, REPEAT_MS);
     }
 }

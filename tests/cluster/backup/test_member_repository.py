@@ -61,6 +61,8 @@ def test_its_loss_during_a_proof_says_nothing_about_the_backup(holder):
     with ThreadPoolExecutor() as pool, cluster.held_at("copy.before_replay") as point:
         command = pool.submit(backup, cluster, "verify", node=primary, check=False)
         point.reached()
+        (copy,) = proof_copies(cluster)
+        shutil.rmtree(copy / "wal")  # as on a short disk; otherwise the replay would not need the repository
         holder.kill_all()
         point.release()
         result = command.result()

@@ -269,7 +269,7 @@ static void node_prepare_cb(uv_prepare_t *prepare)
     node_reopen_if_due(n, n->clock.now_ms(n->clock.ctx));
     if (!n->closing) {
         jobs_run(n->jobs, n->clock.now_ms(n->clock.ctx));
-        if (n->notifier.test_ended)
+        if (notifier_has_news(&n->notifier))
             http_watch_soon(n->http);
         http_watch(n->http);
         node_run_vip_clients(n);

@@ -178,6 +178,15 @@ static json_t *run_channel(struct notifier *n, enum channel_kind kind, const str
     return report;
 }
 
+bool notifier_has_news(struct notifier *n)
+{
+    uint64_t version = dcs_known_state(agent_dcs(n->secrets->agent))->config.version;
+    bool has_news = n->test_ended || version != n->noticed_version;
+
+    n->noticed_version = version;
+    return has_news;
+}
+
 void notifier_run(struct notifier *n, const struct judge_input *in, const struct judgement *j,
                   const struct notify_test *tests)
 {

@@ -23,9 +23,13 @@ struct notifier {
     struct destination candidates[CHANNELS]; /* these get only a test, before they replace the configured ones */
     json_t *section;                         /* `notify` of the dynamic configuration */
     uint64_t config_version;
-    bool test_ended; /* since the last run. The next one publishes the outcome, for which `pgquorum notify` waits */
+    uint64_t noticed_version; /* of the configuration, at the last notifier_has_news() */
+    bool test_ended;          /* since the last run; the next publishes the outcome for `pgquorum notify` */
 };
 
+/* Whether the next run must not wait for the regular judgement. A channel reports only the changes of primary that
+ * follow its opening, so a new one must open at once. */
+bool notifier_has_news(struct notifier *n);
 /* Set the first three fields. Call with each regular judgement, and for each channel its new test, if any. */
 void notifier_run(struct notifier *n, const struct judge_input *in, const struct judgement *j,
                   const struct notify_test *tests);

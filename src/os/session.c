@@ -122,7 +122,8 @@ void single_user_build(const char *program, const char *const *options, unsigned
         assert(n < SINGLE_USER_OPTIONS_MAX);
         ret->argv[2 + n] = options[n];
     }
-    ret->argv[2 + n] = "template1";
+    ret->database = &ret->argv[2 + n];
+    *ret->database = "template1";
     if (sql != NULL) {
         append_settings(major, &ret->input);
         buf_printf(&ret->input, "%s\n", sql);

@@ -34,7 +34,8 @@ enum { SINGLE_USER_OPTIONS_MAX = 512 };
 /* A run of the server in single-user mode, where no client can connect. */
 struct single_user {
     const char *argv[SINGLE_USER_OPTIONS_MAX + 4];
-    struct buf input; /* to be closed; `failed` if it does not fit */
+    const char **database; /* in argv: template1, unless the caller changes it */
+    struct buf input;      /* to be closed; `failed` if it does not fit */
 };
 /* `options` end with NULL, and are borrowed. Each line of `sql` is a transaction. It runs with the settings of a
  * session, and stays out of the log, since it may have passwords. NULL: there is no input. */

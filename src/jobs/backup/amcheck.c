@@ -58,8 +58,7 @@ static bool run_in(struct copy *c, const struct controldata *limits, const char 
     ADD_OPTION(&o, "--"); /* a database's name may begin with a dash */
     argv_append(options, 0, &o.words, o.n);
     single_user_build("postgres", options, data_major(c->data_dir), sql, &run);
-    assert(strcmp(run.argv[2 + o.n], "template1") == 0);
-    run.argv[2 + o.n] = database;
+    *run.database = database;
     ok = copy_run(c, run.argv, buf_cstr(&run.input), output);
     buf_close(&run.input);
     buf_close(&o.words);

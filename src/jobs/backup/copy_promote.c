@@ -133,8 +133,7 @@ static bool run_single(struct copy *c, const json_t *plan, uint32_t along, const
     /* The owner may have dropped template1, which the server notices only after the recovery. The statements change
      * only shared catalogs, and single-user mode may enter template0. */
     if (!ok && strstr(c->repository->errmsg, "template1") != NULL) {
-        assert(strcmp(run.argv[2 + OWN_OPTIONS + o.n], "template1") == 0);
-        run.argv[2 + OWN_OPTIONS + o.n] = "template0";
+        *run.database = "template0";
         buf_close(&output);
         ok = copy_run(c, run.argv, buf_cstr(&run.input), &output);
     }

@@ -15,6 +15,18 @@ struct __attribute__((packed)) keepalive {
     bool wants_reply;
 };
 
+/* What pgoutput sends as WAL_DATA. Only a commit has the fields after `kind`. */
+enum { COMMIT = 'C',
+       RELATION = 'R',
+       TYPE = 'Y' };
+
+struct __attribute__((packed)) change {
+    char type;
+    uint64_t start_lsn, wal_end_lsn, time;
+    char kind, flags;
+    uint64_t commit_lsn, commit_end_lsn;
+};
+
 /* A standby status update. */
 struct __attribute__((packed)) report {
     char type;

@@ -77,14 +77,24 @@ struct wal_senders {
     volatile uint64_t lsn[ABI_NUM_SYNC_REP_WAIT_MODE];
 };
 
-/* walrcv_receive and walrcv_send, and their place among the functions of WalReceiverFunctionsType. */
+/* The beginning of WalRcvStreamOptions. */
+struct stream_options {
+    bool is_logical;
+    char *slot_name;
+    uint64_t start_lsn;
+};
+
+/* From walrcv_startstreaming to walrcv_send, and their place among the functions of WalReceiverFunctionsType. */
+typedef bool start_function(void *connection, struct stream_options *options);
 typedef int receive_function(void *connection, char **message, int *socket);
 typedef void send_function(void *connection, const char *message, int len);
 struct receiver_functions {
+    start_function *start;
+    void (*end)(void);
     receive_function *receive;
     send_function *send;
 };
-#define RECEIVER_FUNCTIONS_INDEX(major) ((major) < 17 ? 9 : 10)
+#define RECEIVER_FUNCTIONS_INDEX(major) ((major) < 17 ? 7 : 8)
 
 union command_tag {
     const char *name; /* 12 */

@@ -181,12 +181,17 @@ void follow_open(struct import *im)
 
 void follow_catch_up(struct import *im)
 {
-    char marker[LSN_LEN];
+    uint64_t last_commit = subscription_last_commit(im);
+    uint64_t marker = publisher_mark(im);
 
-    publisher_mark(im, marker);
-    if (im->follow.marker[0] == '\0' && !db_failed(im->setup)) {
+    if (marker < last_commit && !db_failed(im->setup)) {
+        db_fail(im->setup, "the source has lost commits that were imported, as it does when it is reverted to a "
+                           "snapshot");
+        im->follow.is_void = true;
+    }
+    if (im->follow.marker == 0 && !db_failed(im->setup)) {
         setup_say(im->setup, "Catching up with the source.");
-        memcpy(im->follow.marker, marker, sizeof(marker));
+        im->follow.marker = marker;
     }
     subscription_await(im, marker);
 }

@@ -117,7 +117,7 @@ struct follow {
     json_t *triggers;              /* statements that turn them on again */
     char encoding[NAME_LEN];       /* of the dump's statements */
 
-    char marker[LSN_LEN]; /* the source's WAL had no later commit of a client when --finish began */
+    uint64_t marker;      /* the source's WAL had no later commit of a client when --finish began */
     json_t *sequences;    /* what omitted.c has brought */
     json_t *wrong_tables; /* see lookalikes.c */
     uint64_t rows_digest;
@@ -396,7 +396,7 @@ void publisher_check(struct import *im);
 void publisher_begin(struct import *im);
 void publisher_refuse_clients(struct import *im);
 /* Gives a position that follows every earlier commit at the source, and that its WAL will pass. */
-void publisher_mark(struct import *im, char ret[LSN_LEN]);
+uint64_t publisher_mark(struct import *im);
 /* Drops the slot and the publication, also after an error. */
 bool publisher_remove(struct import *im);
 void publisher_say_remains(struct import *im);
@@ -441,7 +441,9 @@ void subscription_prepare(struct import *im);
 void subscription_start(struct import *im);
 /* Enables it, if an interrupted --finish has left it disabled. */
 void subscription_resume(struct import *im);
-void subscription_await(struct import *im, const char *lsn);
+void subscription_await(struct import *im, uint64_t lsn);
+/* Where the last commit with a row for us ends in the source's WAL; 0 if there was none. */
+uint64_t subscription_last_commit(struct import *im);
 /* Stops it for good, unless it has applied a commit after follow.marker. The triggers are then on again. */
 void subscription_stop(struct import *im);
 /* These work also after an error, and never contact the source. `home` is a session in the subscription's database. */

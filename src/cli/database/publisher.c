@@ -285,11 +285,12 @@ void publisher_refuse_clients(struct import *im)
 }
 
 /* The commit of a transaction with an ID is written to the WAL, but no other consumer gets anything from it. */
-void publisher_mark(struct import *im, char ret[LSN_LEN])
+uint64_t publisher_mark(struct import *im)
 {
-    result_auto *marker = DB_ROWS(&im->source.server, "SELECT pg_current_wal_insert_lsn(), txid_current()");
+    result_auto *marker = DB_ROWS(&im->source.server,
+                                  "SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0'), txid_current()");
 
-    snprintf(ret, LSN_LEN, "%s", result_text(marker, 0, 0));
+    return result_number(marker, 0, 0);
 }
 
 /* A slot that is still being created, or whose link has broken, has a sender. That runs as our role. */

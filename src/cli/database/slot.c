@@ -32,7 +32,7 @@ void slot_guard(struct import *im, const char *lsn)
                    im->follow.name, lsn);
     } else if (!db_failed(im->setup)) {
         setup_warn(im->setup, "the primary runs without this release's commit module, so the import cannot notice it "
-                              "if somebody advances its slot, or creates that again. Rows would then be missing");
+                              "if somebody moves its slot, or reverts the source. Rows would then be wrong");
     }
 }
 

@@ -157,16 +157,15 @@ void subscription_resume(struct import *im)
 }
 
 /* The slot's position is what the worker has confirmed, and so has applied. */
-void subscription_await(struct import *im, const char *lsn)
+void subscription_await(struct import *im, uint64_t lsn)
 {
     struct wait wait = wait_begin(im->setup->cli, "the import to catch up", PROGRESS_MS, POLL_MS);
-    uint64_t wanted = UINT64_MAX, before = 0;
+    uint64_t before = 0;
 
-    (void)lsn_parse(lsn, &wanted);
     while (!db_failed(im->setup)) {
         uint64_t confirmed = slot_position(im);
 
-        if (confirmed >= wanted)
+        if (confirmed >= lsn)
             return;
         DB_RUN(&im->control, "SELECT"); /* notices a lost primary */
         if (confirmed != before)
@@ -177,7 +176,17 @@ void subscription_await(struct import *im, const char *lsn)
     }
 }
 
-/* The worker's origin is at the last commit that had a row for us. */
+uint64_t subscription_last_commit(struct import *im)
+{
+    result_auto *origin = DB_ROWS(&im->superuser,
+                                  ("SELECT pg_wal_lsn_diff(remote_lsn, '0/0') FROM pg_subscription s"
+                                   " JOIN pg_replication_origin_status ON external_id = 'pg_' || s.oid"
+                                   " WHERE subname = $1"),
+                                  im->stage);
+
+    return result_number(origin, 0, 0);
+}
+
 void subscription_stop(struct import *im)
 {
     struct wait wait = wait_begin(im->setup->cli, "the subscription's worker to end", WORKER_END_MS, POLL_MS);
@@ -188,9 +197,7 @@ void subscription_stop(struct import *im)
         if (!wait_again(&wait))
             db_fail(im->setup, "the subscription's worker does not end");
     }
-    if (DB_ANY(db, "SELECT FROM pg_subscription s JOIN pg_replication_origin_status ON external_id = 'pg_' || s.oid"
-                   " WHERE subname = $1 AND remote_lsn > $2",
-               im->stage, im->follow.marker))
+    if (subscription_last_commit(im) > im->follow.marker)
         db_fail(im->setup, SOURCE_WAS_WRITTEN);
     if (db_failed(im->setup)) {
         (void)try_alter(db, im->stage, "ENABLE");

@@ -2,6 +2,8 @@
 
 import contextlib
 import functools
+import os
+import shutil
 import signal
 import subprocess
 import threading
@@ -349,6 +351,45 @@ def test_a_slot_that_somebody_has_moved(make_cluster: Any, version: int) -> None
                 cluster.settle()
             else:
                 source.start(*SETTINGS)
+        database(node, "import", "--finish")
+        assert query(node.dsn(dbname="shop"), "TABLE t") == source.sql("TABLE t")
+
+
+@pytest.mark.parametrize("version", [13, 15, 18])
+def test_a_source_that_is_reverted_to_a_snapshot(make_cluster: Any, version: int) -> None:
+    (node,) = with_long_lease(init_cluster(make_cluster, size=1, bin_dir=programs_of(version))).nodes
+    query(node.dsn(), "ALTER SYSTEM SET wal_retrieve_retry_interval = '200ms'", "SELECT pg_reload_conf()")
+
+    def insert(rows: int) -> None:
+        source.sql(f"INSERT INTO t (n) SELECT generate_series(1, {rows})")
+
+    def snapshot_and_write(part: str) -> None:
+        """Then crashes the source, and reverts that part of its data directory."""
+        stage = follow(node, source)["slot"]
+        source.stop()
+        run(["cp", "-a", f"{source.data}/{part}", f"{source.directory}/snapshot"])
+        source.start(*SETTINGS)
+        for rows in (1000, 1, 1):
+            insert(rows)
+        wait_for(lambda: query(node.dsn(dbname=stage), "TABLE public.t") == source.sql("TABLE t"), "the rows")
+        source.close()
+        shutil.rmtree(f"{source.data}/{part}")
+        os.rename(f"{source.directory}/snapshot", f"{source.data}/{part}")
+        source.start(*SETTINGS)
+
+    with source_of(node.cluster, SMALL, programs_of(version)) as source:
+        snapshot_and_write("")
+        assert "reverted to a snapshot" in finish_error(node)
+        source.stop()  # the worker must not hold that up
+        source.start(*SETTINGS)
+        insert(5000)  # its WAL passes the last imported commit
+        wait_for(lambda: "the source has lost a commit" in node.whole_log(), "the worker's refusal")
+        assert "has not advanced" in finish_error(node)
+        cancel(node, source)
+
+        # A crash can leave the slot as far behind, but loses no commit.
+        snapshot_and_write("pg_replslot")
+        insert(1)
         database(node, "import", "--finish")
         assert query(node.dsn(dbname="shop"), "TABLE t") == source.sql("TABLE t")
 

@@ -66,8 +66,12 @@ def claims_about(major):
             is_of_type("WalReceiverFunctions", "WalReceiverFunctionsType *"),
             is_of_type("*WalReceiverFunctions->walrcv_send", "void (WalReceiverConn *, const char *, int)"),
             is_of_type("*WalReceiverFunctions->walrcv_receive", "int (WalReceiverConn *, char **, int *)"),
-            *(f"RECEIVER_FUNCTIONS_INDEX({major}) * sizeof(void *) + offsetof(struct receiver_functions, {name})"
-              f" == offsetof(WalReceiverFunctionsType, walrcv_{name})" for name in ("receive", "send")),
+            is_of_type("*WalReceiverFunctions->walrcv_startstreaming",
+                       "bool (WalReceiverConn *, const WalRcvStreamOptions *)"),
+            same_field("struct stream_options", "WalRcvStreamOptions", "start_lsn", "startpoint"),
+            *(f"RECEIVER_FUNCTIONS_INDEX({major}) * sizeof(void *) + offsetof(struct receiver_functions, {ours})"
+              f" == offsetof(WalReceiverFunctionsType, walrcv_{theirs})"
+              for ours, theirs in (("start", "startstreaming"), ("receive", "receive"), ("send", "send"))),
             "SizeOfXLogShortPHD == WAL_PAGE_HEADER_MIN",
             "SizeOfXLogLongPHD == WAL_PAGE_HEADER_MAX", "XLOG_BLCKSZ % WAL_PAGE_MIN == 0"]
 

@@ -36,7 +36,7 @@ static struct story {
     const char *ending; /* the operator's last request; NULL: none yet */
     struct sim_node *primary, *keeper;
     uint64_t old_system_id, asked_ms;
-    bool default_pause;
+    bool default_pause, no_successor;
     uint64_t first_id; /* a procedure with a lower one belongs to an earlier story */
 } story;
 
@@ -114,7 +114,7 @@ static const char *last_request(const struct sim *s)
 /* As the command does. True once the upgrade has ended. */
 static bool operate(struct sim *s)
 {
-    bool standby = story.shape != TWO_WITH_KEEPER && story.shape != SINGLE;
+    bool standby = story.shape != TWO_WITH_KEEPER && story.shape != SINGLE && !story.no_successor;
     const struct state_procedure *p;
     struct sim_node *through;
     char arguments[REASON_LEN], limit[NAME_LEN] = "";
@@ -321,6 +321,24 @@ static void test_it_fails_over_as_soon_as_it_accepts_writes(void **state)
         story.ending = mode == SYNC_ON ? "finish" : "rollback";
         assert_int_equal(finish(), mode == SYNC_ON ? PROCEDURE_SUCCEEDED : PROCEDURE_CANCELED);
     }
+}
+
+/* The only standby beside the keeper may not lead, and starts late. It still gets the first commit (S51). */
+static void test_its_first_commit_waits_for_a_standby_that_may_not_lead(void **state)
+{
+    struct sim_node *standby;
+
+    (void)state;
+    start(1, THREE, SYNC_QUORUM, "finish");
+    standby = next_database(story.keeper);
+    standby->config.tags.nofailover = story.no_successor = true;
+    sim_touch(standby);
+    sim_run(&sim, 3000);
+    await(converting);
+    assert_true(sim_pg_fault(&standby->pg, SIM_PG_SLOW_START, 2 * EXPECTED_QUIET_MS));
+    await(acknowledges_on_new_version);
+    assert_true(sim_wal_has(&sim.wals, standby->pg.data.wal, sim.clients.acked));
+    assert_int_equal(finish(), PROCEDURE_SUCCEEDED);
 }
 
 static bool rebuilds_on(const struct sim_node *n)
@@ -820,6 +838,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_a_primary_lost_in_the_conversion_loses_nothing),
         cmocka_unit_test(test_the_commit_needs_the_keeper_and_a_standby),
         cmocka_unit_test(test_it_fails_over_as_soon_as_it_accepts_writes),
+        cmocka_unit_test(test_its_first_commit_waits_for_a_standby_that_may_not_lead),
         cmocka_unit_test(test_clients_wait_for_the_indexes),
         cmocka_unit_test(test_the_rebuild_of_indexes_has_a_limit),
         cmocka_unit_test(test_the_default_limit_does_not_end_a_rebuild),

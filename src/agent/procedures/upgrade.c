@@ -114,11 +114,16 @@ static bool is_checked(const struct procedure_call *c, const struct procedure_me
     return c->upgrade.checked == NULL || member_flag(c->upgrade.checked, m->name);
 }
 
-/* Whether this member could confirm the first commits of the new version, and take over. */
+/* Whether this member could confirm the first commits of the new version. */
+static bool may_confirm(const struct procedure_call *c, const struct procedure_member *m)
+{
+    return m->status != NULL && !m->barred && !m->status->nosync && !same_text(m->name, keeper(c)) && is_checked(c, m);
+}
+
+/* Whether it could also take over. */
 static bool may_be_standby(const struct procedure_call *c, const struct procedure_member *m)
 {
-    return m->status != NULL && m->may_lead && !m->barred && !m->status->nosync && !same_text(m->name, keeper(c)) &&
-           is_checked(c, m);
+    return m->may_lead && may_confirm(c, m);
 }
 
 static bool keeps_up(const struct procedure_member *m)
@@ -484,6 +489,7 @@ static void checkpoint(struct procedure_call *c)
 
 struct receivers {
     const struct procedure_member *standby; /* a standby that is ready for the commit */
+    const struct procedure_member *copy;    /* one that is ready and may not lead; it stands in if there is no other */
     const struct procedure_member *failed;  /* the keeper, or a possible standby, whose job has failed */
     bool keeper_ready, keeper_hopeful, standby_hopeful;
     bool working;            /* some receiver is not ready yet, but may still succeed */
@@ -519,6 +525,8 @@ static void note_receiver(struct procedure_call *c, const struct procedure_membe
     } else if (may_be_standby(c, m)) {
         all->standby = all->standby == NULL && ready ? m : all->standby;
         all->standby_hopeful = all->standby_hopeful || hopeful;
+    } else if (ready && may_confirm(c, m)) {
+        all->copy = m;
     }
 }
 
@@ -540,7 +548,7 @@ static bool conversion_goes_on(struct procedure_call *c)
 static void commit(struct procedure_call *c, struct upgrade_result converted, const struct receivers *all)
 {
     struct transition_change *change = &c->step->transition;
-    const struct procedure_member *standby = all->standby;
+    const struct procedure_member *standby = all->standby != NULL ? all->standby : all->copy;
 
     for (unsigned i = 0; i < c->view->members_nr; i++) {
         const struct procedure_member *m = &c->view->members[i];

@@ -137,23 +137,35 @@ static uint64_t slowness_ms(const struct sim *s, const struct sim_node *lost)
     return UINT64_C(3) * pace->operation_ms + pace->compare_ms + replay_ms;
 }
 
-/* An election waits for the lost primary while a position may be short (S63). A primary that is stopping first sends
- * its WAL. */
+/* R7: its agent has only just started, and has not heard the other site yet. */
+static bool has_not_met_other_site(const struct sim_node *n)
+{
+    static struct ha_view view;
+
+    agent_view(n->agent, &view);
+    return n->sim->setup.site_mode != SITES_LABELS && !view.other_side.accepted &&
+           view.other_side.phase != OTHER_SIDE_STARTED;
+}
+
+/* An election waits for the lost primary while a position may be short (S63), or its site is unheard. A primary that is
+ * stopping first sends its WAL. */
 static uint64_t bound_ms(struct sim *s, const struct sim_node *lost)
 {
     const struct sim_node *holder = sim_node_named(s, sim_check_holder(s));
     uint64_t boot_ms = 0, sending_ms = 0;
-    bool maybe_short = false;
+    bool maybe_short = false, unmet = false;
 
     for (const struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
         boot_ms = MAX(boot_ms, agent_dynconf(n->agent)->boot_timeout_ms); /* one that starts may not know it yet */
         if (n == lost || n->config.witness)
             continue;
         maybe_short = maybe_short || n->pg.facts.maybe_short || n->pg.facts.crashed || n->stopping;
+        unmet = unmet || has_not_met_other_site(n);
         if (holder != NULL && holder != lost)
             sending_ms = MAX(sending_ms, sim_pg_backlog_ms(&n->pg, &holder->pg));
     }
-    return sim_recovery_bound_ms(s) + RIVAL_MS + (maybe_short ? boot_ms : 0) + sending_ms + slowness_ms(s, lost);
+    return sim_recovery_bound_ms(s) + RIVAL_MS + (maybe_short || unmet ? boot_ms : 0) + sending_ms +
+           slowness_ms(s, lost);
 }
 
 static void count(struct sim *s, const struct sim_node *lost)

@@ -1,8 +1,8 @@
 #include "sim.h"
 
-#include "sim_check.h"
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/sync.h"
+#include "sim_check.h"
 
 #include <assert.h>
 #include <stdio.h>
@@ -105,6 +105,17 @@ static bool is_unproven_and_behind(const struct sim_node *n, const struct sim_no
            sim_pg_end(&n->pg) + agent_dynconf(n->agent)->maximum_lag_on_failover < sim_pg_end(&former->pg);
 }
 
+/* The set's primary needs no votes, unless another member of the set has more WAL, as when it was never promoted. */
+static bool needs_no_votes(const struct sim_node *n, const struct state *state)
+{
+    const struct sim *s = n->sim;
+
+    return sync_trusts(state, n->name) && strcmp(state->sync.primary, n->name) == 0 &&
+           !ANY_OF(s->nodes, s->nodes_nr, other,
+                   other->agent_up && sync_trusts(state, other->name) && !needs_primary(other) &&
+                       sim_pg_end(&other->pg) > sim_pg_end(&n->pg));
+}
+
 /* The synchronous set has no successor left, because a member of it has lost its Raft directory. The operator knows that its
  * data is intact, and names the member with the most WAL. NULL: not so. */
 static struct sim_node *vouched_for(struct sim *s)
@@ -122,7 +133,7 @@ static struct sim_node *vouched_for(struct sim *s)
     for (struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
         if (!state_sync_has(state, n->name) || n->config.tags.nofailover)
             continue;
-        if (!n->agent_up || (sync_trusts(state, n->name) && strcmp(state->sync.primary, n->name) == 0))
+        if (!n->agent_up || needs_no_votes(n, state))
             return NULL;
         if (!sync_trusts(state, n->name))
             readmitted++;

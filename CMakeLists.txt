@@ -27,6 +27,7 @@ add_compile_options(-fno-common -ffunction-sections -fdata-sections)
 string(APPEND CMAKE_C_FLAGS " -fstack-protector-strong") # before the build type's: scripts/sim takes it back
 add_compile_definitions(_GNU_SOURCE PGQUORUM_VERSION="${PROJECT_VERSION}")
 add_link_options(-Wl,--gc-sections -Wl,-z,relro,-z,now)
+add_link_options(-Wl,--build-id) # an agent replaces the guard of another build; not every compiler asks for this note
 if(PGQUORUM_FUZZ)
   if(NOT CMAKE_C_COMPILER_ID STREQUAL "Clang")
     message(FATAL_ERROR "PGQUORUM_FUZZ needs clang: libFuzzer belongs to it (scripts/build fuzz)")

@@ -100,6 +100,22 @@ static void test_it_waits_while_the_standbys_agent_connects_anew(void **state)
     }
 }
 
+/* The new agent offers the standby until it has the cluster's state, and then withholds it for a comparison. */
+static void test_it_waits_while_a_new_agent_compares_its_standby(void **state)
+{
+    (void)state;
+    recover_with_n2_listed();
+    set_sender("streaming", "quorum");
+    n2->data_standby = true;
+    (void)expected_after(2 * EXPECTED_QUIET_MS);
+    n2->obstacles = OBSTACLE_BIT(OBSTACLE_RAFT_BEHIND);
+    (void)expected_after(1);
+    n2->obstacles = 0;
+    n2->sync_usable = false;
+    assert_true(expected_after(1));
+    assert_false(expected_after(EXPECTED_QUIET_MS));
+}
+
 static void test_it_waits_for_a_standby_that_has_not_reached_the_fork(void **state)
 {
     (void)state;
@@ -305,6 +321,7 @@ int main(void)
         cmocka_unit_test_setup(test_it_waits_for_a_standby_that_catches_up, crashed_primary),
         cmocka_unit_test(test_it_waits_for_a_standby_that_takes_its_data_back_from_an_upgrade),
         cmocka_unit_test(test_it_waits_while_the_standbys_agent_connects_anew),
+        cmocka_unit_test_setup(test_it_waits_while_a_new_agent_compares_its_standby, crashed_primary),
         cmocka_unit_test_setup(test_it_waits_for_a_standby_that_has_not_reached_the_fork, crashed_primary),
         cmocka_unit_test(test_it_waits_for_the_comparison_after_the_fork),
         cmocka_unit_test_setup(test_it_waits_for_a_standby_that_replays, crashed_primary),

@@ -33,6 +33,12 @@ static bool is_unmet(const struct ha_view *v, const struct ha_peer *p)
     return p->silent_ms == 0 && v->now_ms < v->raft.ready_since_ms + EXPECTED_QUIET_MS;
 }
 
+/* Its agent is away, or lacks the cluster's state. With that state it may yet withhold the standby (fork_gate.h). */
+static bool agent_restarts(const struct ha_peer *p)
+{
+    return !p->fresh || (p->obstacles & OBSTACLE_BIT(OBSTACLE_RAFT_BEHIND)) != 0;
+}
+
 /* It has to be rewound or recreated, its agent is stopping, or it is not meant to stream from this node. */
 static bool stays_away(const struct ha_view *v, const struct ha_peer *p)
 {
@@ -92,11 +98,11 @@ static struct expected_standby advance_open(struct expected_standby s, const str
     const struct pg_sender *streaming = sender_in(v->pg, p->name, "streaming");
     struct expected_standby outside = {.id = p->id};
 
-    if (streaming != NULL && p->fresh && p->sync_usable)
+    if (streaming != NULL && !agent_restarts(p) && p->sync_usable)
         return sender_is_awaited(streaming) ? (struct expected_standby){p->id, .phase = EXPECTED_SYNCHRONOUS} : outside;
     if (s.phase == EXPECTED_OUTSIDE)
         return outside;
-    if (!p->fresh)
+    if (agent_restarts(p))
         s.phase = EXPECTED_FOLLOWING;
     else if (s.phase == EXPECTED_SYNCHRONOUS)
         s.phase = EXPECTED_RECONNECTING;

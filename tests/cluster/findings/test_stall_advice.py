@@ -40,8 +40,11 @@ def test_a_stall_in_strict_mode(make_cluster):
         with step("strict mode is turned off"):
             configure(cluster, "-s", "synchronous_mode_strict=false")
             held.consumer.wait_for([1])
-            wait_for(lambda: all(commit.done() for commit in held.commits), "the sessions to end")
-            assert all(isinstance(commit.exception(), psycopg2.Error) for commit in held.commits)
+            wait_for(lambda: all(commit.done() for commit in held.commits), "the commits to end")
+            assert [commit.exception() for commit in held.commits] == [None, None]
+            for session in held.sessions:  # it has answered first, and the termination takes effect now
+                with pytest.raises(psycopg2.OperationalError):
+                    session.cursor().execute("select")
             assert node.value("select count(*) from events") == 2
 
 

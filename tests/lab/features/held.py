@@ -32,6 +32,7 @@ def make_strict(cluster: Cluster) -> Node:
 
 @dataclass
 class Stall:
+    sessions: list[Any]
     commits: list[Future[None]]
     consumer: Consumer
 
@@ -57,7 +58,7 @@ def stall(primary: Node, **login: Any) -> Iterator[Stall]:
         first = begin_commit(pool, primary, sessions[0], statement)
         second = pool.submit(sessions[1].cursor().execute, statement)
         wait_for(lambda: primary.sql(QUEUED) and primary.sql(HELD_SENDER), "a queued commit and a held sender")
-        yield Stall([first, second], consumer)
+        yield Stall(sessions, [first, second], consumer)
     except BaseException:
         primary.kill_all()  # or the pool's threads would never end
         raise

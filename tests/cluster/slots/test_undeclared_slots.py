@@ -121,6 +121,7 @@ def test_a_primary_that_admits_nobody_is_still_switched(cluster):
     primary = cluster.settle()
     primary.sql("create database locked")
     with closing(primary.connect(dbname="locked")) as holder:
+        holder.cursor().execute("create unlogged table cache as select 1")  # or no login would be needed
         holder.cursor().execute("begin; lock table pg_class")
         assert "Not every database was inspected" in cluster.cli("switchover", "--force").stderr
     assert cluster.settle() is not primary

@@ -60,7 +60,7 @@ TEN_YEARS = pytest_files("packages", "ten_years")
 PACKAGE_APART = PACKAGE_FILES + PACKAGE_DATA + PACKAGE_RELEASE + EXAMPLES + ARM64 + TEN_YEARS
 
 WORKERS = "-n $((CORES + 2))"  # they wait for much of their time
-BRIEFLY_HEALTHY = "PGQUORUM_HEALTHY_SECONDS=60"
+BRIEFLY = "PGQUORUM_HEALTHY_SECONDS=60 PGQUORUM_TEST_SECONDS=600"
 SHORT = "PGQUORUM_TEST_SHORT=1"
 ON = {major: f"PGQUORUM_TEST_BIN_DIR=$TOOL_PG{major}/bin" for major in range(12, 20)}
 ON[19] += " PGQUORUM_TEST_PATH=$TOOL_PG19/pgbackrest"
@@ -89,10 +89,10 @@ LAYERS = [
     Layer("simulation", GATE, BACK, "models", counted("build/tests/sim/sim --seeds 1-100")),
 
     Layer("marked", VERDICT, FRONT, NODES,
-          pytest(OF_FEATURES, f"{WORKERS} -m 'verdict and not gate'", BRIEFLY_HEALTHY)),
+          pytest(OF_FEATURES, f"{WORKERS} -m 'verdict and not gate'", BRIEFLY)),
 
     *(Layer(f"cluster-{feature}", SEARCH, FRONT, NODES,
-            pytest(pytest_files(f"cluster/{feature}"), f"{WORKERS} -m 'not (gate or verdict)'", BRIEFLY_HEALTHY))
+            pytest(pytest_files(f"cluster/{feature}"), f"{WORKERS} -m 'not (gate or verdict)'", BRIEFLY))
       for feature in FEATURES),
     Layer("cluster-debezium", SEARCH, FRONT, f"root models debezium wal2json --drivers {UPGRADE}",
           pytest(pytest_files("cluster/debezium"), "-n $CORES")),

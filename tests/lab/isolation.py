@@ -7,6 +7,7 @@ When process 1 exits, the kernel kills every process that is left in the namespa
 """
 
 import ctypes
+import faulthandler
 import fcntl
 import functools
 import os
@@ -28,6 +29,8 @@ SIOCSIFFLAGS, IFF_UP = 0x8914, 1
 # A test's directories are in memory, so that it does not wait for the syncs of the other tests. The stated size is
 # only what programs see as the disk's; four tests need about MEMORY_NEEDED.
 IN_MEMORY, MEMORY_OPTIONS, MEMORY_NEEDED = "/tmp/pgquorum-lab", b"size=100G,mode=1777", 6 << 30
+# A failed test can hang while it unwinds, for example in a thread whose commit waits. It then ends with its stacks.
+TEST_SECONDS = float(os.environ.get("PGQUORUM_TEST_SECONDS", 0)) * float(os.environ.get("PGQUORUM_TEST_PATIENCE", 1))
 
 
 class IsolationError(Exception):
@@ -86,7 +89,7 @@ def _fork_and_supervise():
     os._exit(code if code >= 0 else 128 - code)
 
 
-def _child(function, in_memory, file):
+def _child(function, in_memory, limit, file):
     try:
         signal.signal(signal.SIGINT, signal.SIG_IGN)  # the supervisors stay while an interrupted test tears down
         _unshare()
@@ -95,6 +98,8 @@ def _child(function, in_memory, file):
         _prepare(in_memory)
         _fork_and_supervise()
         signal.signal(signal.SIGINT, signal.default_int_handler)
+        if limit:
+            faulthandler.dump_traceback_later(limit, file=file, exit=True)
         file.write(pickle.dumps(function()))
         os._exit(0)
     except BaseException:
@@ -103,12 +108,12 @@ def _child(function, in_memory, file):
         os._exit(1)
 
 
-def isolated(function, in_memory=False):
+def isolated(function, in_memory=False, limit=0):
     """Calls function() in new namespaces and returns its result. A benchmark needs its directories on a disk."""
     with tempfile.TemporaryFile(buffering=0) as file:
         child = os.fork()
         if child == 0:
-            _child(function, in_memory, file)
+            _child(function, in_memory, limit, file)
         try:
             code = os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
         except KeyboardInterrupt:
@@ -142,7 +147,7 @@ def _reports(item):
         return [config.hook.pytest_report_to_serializable(config=config, report=report) for report in reports]
 
     try:
-        found = isolated(run, in_memory=True)
+        found = isolated(run, in_memory=True, limit=TEST_SECONDS)
         return [config.hook.pytest_report_from_serializable(config=config, data=data) for data in found]
     except IsolationError as error:
         return [pytest.TestReport(item.nodeid, item.location, {}, "failed", str(error), "call")]

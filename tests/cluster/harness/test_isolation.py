@@ -47,18 +47,21 @@ def test_ports_processes_and_shared_memory_do_not_leak():
 def test_every_outcome_is_reported(tmp_path):
     shutil.copy(isolation.__file__, tmp_path / "conftest.py")
     (tmp_path / "test_outcomes.py").write_text("""
-import os, pytest
+import os, pytest, threading
 @pytest.fixture
 def broken_teardown():
     yield
     raise RuntimeError
 def test_killed(): os.kill(os.getpid(), 9)
 def test_exits(): os._exit(0)
+def test_hangs(): threading.Event().wait()
 def test_fails(): assert 1 == 2
 def test_skips(): pytest.skip("the reason")
 def test_passes(broken_teardown): pass
 """)
-    result = subprocess.run([sys.executable, "-m", "pytest", "-ra"], cwd=tmp_path, capture_output=True, text=True)
+    result = subprocess.run([sys.executable, "-m", "pytest", "-ra"], cwd=tmp_path, capture_output=True, text=True,
+                            env={**os.environ, "PGQUORUM_TEST_SECONDS": "10"})
     assert result.returncode == 1
-    for text in ("3 failed, 1 passed, 1 skipped, 1 error", "exited with 137", "assert 1 == 2", "the reason"):
+    for text in ("4 failed, 1 passed, 1 skipped, 1 error", "exited with 137", "assert 1 == 2", "the reason",
+                 "in test_hangs"):
         assert text in result.stdout

@@ -17,7 +17,7 @@ from lab.features.configuration import configure
 from lab.features.procedures import terminal
 from lab.features.replicas import says
 from lab.features.synchronous import record
-from lab.processes import freeze, wait_for
+from lab.processes import PATIENCE, freeze, wait_for
 from lab.shape import SteadyWriters, shaped_cluster, wait_lag_known
 from lab.sql import query
 
@@ -272,6 +272,8 @@ def test_the_candidate_is_lost_while_the_segment_is_filled(make_cluster):
 
 # ---- a stop ----
 
+ORDERS = 40
+
 
 def cut_off(cluster, primary):
     cluster.isolate(primary)
@@ -282,14 +284,17 @@ def switch_over(cluster, primary):
 
 
 def release_the_reserve(cluster, primary):
-    cluster.cli("reserve", "release", "--force", node=primary, check=False)
+    """It terminates the sessions, but a commit goes on waiting until its server stops."""
+    cluster.cli("reserve", "release", "--force", node=primary)
+    assert primary.value("select count(*) from pg_stat_activity where wait_event = 'SyncRep'") == ORDERS
+    cut_off(cluster, primary)
 
 
 @pytest.mark.parametrize("stop", [cut_off, switch_over, release_the_reserve])
 def test_no_stop_confirms_the_retry_of_a_waiting_commit(make_cluster, stop):
     """Each order is sent twice. The first commit waits for a standby, and the second insert waits for that commit."""
     cluster, primary = shaped(make_cluster)
-    orders = [*range(1, 41)] * 2
+    orders = [*range(1, ORDERS + 1)] * 2
     sessions = [psycopg2.connect(shop(primary)) for _ in orders]
     random.Random(1).shuffle(sessions)
 
@@ -302,11 +307,10 @@ def test_no_stop_confirms_the_retry_of_a_waiting_commit(make_cluster, stop):
     for standby in cluster.standbys():
         freeze(lambda: standby.backends("walreceiver"))
     waiting = "select count(*) from pg_stat_activity where wait_event in ('SyncRep', 'transactionid')"
-    with ThreadPoolExecutor(len(orders)) as pool:
-        outcomes = pool.map(succeeds, sessions, orders)
-        wait_for(lambda: primary.value(waiting) >= len(orders), "all sessions to wait")
-        stop(cluster, primary)
-        assert [order for order, succeeded in zip(orders, outcomes) if succeeded] == []
+    outcomes = ThreadPoolExecutor(len(orders)).map(succeeds, sessions, orders, timeout=120 * PATIENCE)
+    wait_for(lambda: primary.value(waiting) >= len(orders), "all sessions to wait")
+    stop(cluster, primary)
+    assert [order for order, succeeded in zip(orders, outcomes) if succeeded] == []
 
 
 def test_a_new_agent_resumes_the_sessions_of_an_interrupted_stop(make_cluster):

@@ -122,5 +122,6 @@ def test_standby_past_the_fork_confirms_nothing_after_a_slow_archive(make_cluste
         finally:
             session.cancel()
         commit.result()
-    assert "running pg_rewind" in ahead.log()
+    confirming = ahead.postmaster()
     wait_for(lambda: ahead.sql("select distinct id from t order by 1") == [(2,), (3,)], f"{ahead} to follow {new}")
+    assert ahead.postmaster() == confirming  # a server that was past the fork would have needed a restart for that

@@ -7,6 +7,7 @@ import pytest
 
 from lab.features.backups import archive, rows
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
+from lab.features.replicas import tag
 from lab.features.restore import assert_everywhere, restore, with_an_accident
 from lab.plain_postgres import bin_dir
 from lab.processes import run, thaw, wait_for
@@ -55,12 +56,9 @@ def test_the_owner_is_told_of_the_command(make_cluster, finished):
         node.start()
     other = next(node for node in cluster.nodes if node is not restored)
     seen_everywhere(other, "restored_outside", "risk", restored, "does not serve" if finished else "has had no effect")
-    if finished:  # the standbys were stopped first, so none is synchronous, and none leads either
+    if finished:  # the standby that stopped last is still synchronous, and takes over
         seen_everywhere(other, "promoted_outside", "risk", restored)
-        wait_for(lambda: rows(other) == [1, 2, 3], "the standby's rows")
-        assert not restored.postmaster()
-    else:
-        assert_everywhere(cluster, [1, 2, 3])
+    assert_everywhere(cluster, [1, 2, 3])
 
     assert advice(other) == ["pgquorum", "restore", "--to", target]
     restore(cluster, *advice(other)[2:], "--force", "--switch")
@@ -73,6 +71,8 @@ def test_a_restore_that_has_left_no_target_does_not_lead(make_cluster):
     """S112: PostgreSQL's manual advises removing the recovery settings afterwards."""
     cluster, target = with_an_accident(make_cluster)
     cluster.cli("edit-config", "--force", "-s", f"maximum_lag_on_failover={1 << 30}")
+    for standby in cluster.standbys():  # so the restored member is the only candidate
+        tag(standby, nofailover=True)
     restored = restore_by_hand(cluster, "--type=time", f"--target={target}", "--target-action=promote")
     finish_recovery(restored)
     remove_target(restored)

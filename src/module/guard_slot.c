@@ -61,6 +61,8 @@ static void check_slot(uint64_t position)
         stop_worker("the source's slot is not where the import has left it");
     seek_lsn = position;
     phase = last_commit != 0 && position < marked(last_commit) ? SEEKING_LAST_COMMIT : APPLYING;
+    if (phase == SEEKING_LAST_COMMIT)
+        fputs("pgquorum: the import's worker goes on once the source has sent the last imported commit again\n", stderr);
 }
 
 /* The source describes each table and type only once, so the worker needs those messages. */

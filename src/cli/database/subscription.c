@@ -172,7 +172,8 @@ void subscription_await(struct import *im, uint64_t lsn)
             wait_renew(&wait);
         before = confirmed;
         if (!wait_again(&wait))
-            db_fail(im->setup, "the import has not advanced for a minute; `pgquorum logs` on the primary says why");
+            db_fail(im->setup, "the import has not advanced for a minute; `pgquorum logs` on the primary says why. If "
+                               "the source was reverted to a snapshot, cancel it and import again");
     }
 }
 

@@ -384,13 +384,15 @@ def test_a_source_that_is_reverted_to_a_snapshot(make_cluster: Any, version: int
         source.start(*SETTINGS)
         insert(5000)  # its WAL passes the last imported commit
         wait_for(lambda: "the source has lost a commit" in node.whole_log(), "the worker's refusal")
-        assert "has not advanced" in finish_error(node)
+        assert "cancel it and import again" in finish_error(node)
         cancel(node, source)
 
         # A crash can leave the slot as far behind, but loses no commit.
+        searches = node.whole_log().count("has sent the last imported commit again")
         snapshot_and_write("pg_replslot")
         insert(1)
         database(node, "import", "--finish")
+        assert node.whole_log().count("has sent the last imported commit again") > searches
         assert query(node.dsn(dbname="shop"), "TABLE t") == source.sql("TABLE t")
 
 

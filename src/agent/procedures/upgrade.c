@@ -117,7 +117,8 @@ static bool is_checked(const struct procedure_call *c, const struct procedure_me
 /* Whether this member could confirm the first commits of the new version. */
 static bool may_confirm(const struct procedure_call *c, const struct procedure_member *m)
 {
-    return m->status != NULL && !m->barred && !m->status->nosync && !same_text(m->name, keeper(c)) && is_checked(c, m);
+    return m->status != NULL && !m->barred && !m->status->nosync && !m->standby_site &&
+           !same_text(m->name, keeper(c)) && is_checked(c, m);
 }
 
 /* Whether it could also take over. */
@@ -525,7 +526,7 @@ static void note_receiver(struct procedure_call *c, const struct procedure_membe
     } else if (may_be_standby(c, m)) {
         all->standby = all->standby == NULL && ready ? m : all->standby;
         all->standby_hopeful = all->standby_hopeful || hopeful;
-    } else if (ready && may_confirm(c, m)) {
+    } else if (ready && may_confirm(c, m) && !m->cascades) {
         all->copy = m;
     }
 }

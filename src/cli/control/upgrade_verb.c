@@ -273,7 +273,7 @@ static void explain_cover(const struct upgrade *u)
         cli_say(u->cli, "Once the conversion is complete there is NO WAY BACK, except from a backup.");
     }
     if (!given(u).standby) {
-        cli_say(u->cli, "The new version runs WITHOUT A STANDBY%s: there is no failover.",
+        cli_say(u->cli, "The new version runs WITHOUT A STANDBY that may lead%s: there is no failover.",
                 keeper(u)[0] != '\0' ? " until then" : "");
     }
     if (given(u).standby && json_is_object(json_object_get(u->cluster.state, "sync")))

@@ -31,6 +31,7 @@ struct procedure_member {
     bool leader, may_lead;
     bool barred, set_aside; /* by a transition (state_transition.h) */
     bool standby_site;      /* no switchover goes there, except one to its site */
+    bool cascades;          /* its tag replicatefrom names another standby */
     /* If it does not answer: its last status, NULL none, and for how long it has been silent (silence.c). */
     const struct member_status *last_status;
     uint64_t silent_ms;

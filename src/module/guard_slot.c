@@ -62,7 +62,7 @@ static void check_slot(uint64_t position)
     seek_lsn = position;
     phase = last_commit != 0 && position < marked(last_commit) ? SEEKING_LAST_COMMIT : APPLYING;
     if (phase == SEEKING_LAST_COMMIT)
-        fputs("pgquorum: the import's worker goes on once the source has sent the last imported commit again\n", stderr);
+        fputs("pgquorum: the import's worker waits until the source has sent its last commit again\n", stderr);
 }
 
 /* The source describes each table and type only once, so the worker needs those messages. */

@@ -160,7 +160,7 @@ static uint64_t bound_ms(struct sim *s, const struct sim_node *lost)
         if (n == lost || n->config.witness)
             continue;
         maybe_short = maybe_short || n->pg.facts.maybe_short || n->pg.facts.crashed || n->stopping;
-        unmet = unmet || has_not_met_other_site(n);
+        unmet = unmet || (in_set(n) && has_not_met_other_site(n));
         if (holder != NULL && holder != lost)
             sending_ms = MAX(sending_ms, sim_pg_backlog_ms(&n->pg, &holder->pg));
     }

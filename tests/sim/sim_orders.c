@@ -112,7 +112,8 @@ static bool needs_no_votes(const struct sim_node *n, const struct state *state)
 
     return sync_trusts(state, n->name) && strcmp(state->sync.primary, n->name) == 0 &&
            !ANY_OF(s->nodes, s->nodes_nr, other,
-                   other->agent_up && sync_trusts(state, other->name) && !needs_primary(other) &&
+                   other->agent_up && sync_trusts(state, other->name) && !other->config.tags.nofailover &&
+                       !needs_primary(other) && sim_wal_has(&s->wals, other->pg.data.wal, n->pg.data.wal) &&
                        sim_pg_end(&other->pg) > sim_pg_end(&n->pg));
 }
 

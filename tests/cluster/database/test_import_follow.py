@@ -388,11 +388,11 @@ def test_a_source_that_is_reverted_to_a_snapshot(make_cluster: Any, version: int
         cancel(node, source)
 
         # A crash can leave the slot as far behind, but loses no commit.
-        searches = node.whole_log().count("has sent the last imported commit again")
+        searches = node.whole_log().count("has sent its last commit again")
         snapshot_and_write("pg_replslot")
         insert(1)
         database(node, "import", "--finish")
-        assert node.whole_log().count("has sent the last imported commit again") > searches
+        assert node.whole_log().count("has sent its last commit again") > searches
         assert query(node.dsn(dbname="shop"), "TABLE t") == source.sql("TABLE t")
 
 

@@ -125,7 +125,7 @@ def test_ancestors_after_reinit_and_old_placeholders(make_cluster):
     cluster.cli("reinit", cluster.scope, node.name, "--force", "--wait", node=leader)
     cluster.wait_healthy()
     assert local(node, 2) == genuine != PLACEHOLDER
-    assert leader.rest("/state")[1]["cluster"].get("format") == 1, "nothing was skipped, so a downgrade stays possible"
+    assert not leader.rest("/state")[1].get("skipped_timelines")
     # What release 0.1.0 left on a standby: a placeholder that the archive refuses, which blocks the archiver.
     node.kill_agent()
     Path(node.data, "pg_wal", name(2)).write_text(PLACEHOLDER, encoding="ascii")

@@ -21,7 +21,8 @@
 
 /* The wait for a test allows for four deliveries, because mail goes to one recipient after another. */
 enum { POLL_MS = 20,
-       TEST_MS = 120000 };
+       TEST_MS = 120000,
+       SECRET_MS = 10000 };
 
 /* Prints the error if it returns NULL. */
 static json_t *ask(const struct cli *cli, const char *method, const char *path, const json_t *body)
@@ -264,6 +265,26 @@ static json_t *store(const struct cli *cli, enum channel_kind kind, const char *
     return ask(cli, "PATCH", "/config", patch);
 }
 
+/* The secret is not in the Raft log. Until the others have it, they could not report the loss of this host. */
+static void await_secret(const struct cli *cli, const char *id)
+{
+    struct wait wait = wait_begin(cli, "the other members to get the secret", SECRET_MS, POLL_MS);
+    char path[URL_LEN];
+
+    snprintf(path, sizeof(path), "/notify?lacking=%s", id);
+    for (;;) {
+        json_auto_t *lacking = ask(cli, "GET", path, NULL);
+
+        if (json_array_size(lacking) == 0)
+            return;
+        if (!wait_again(&wait)) {
+            cli_warn(cli, "%s does not have the secret yet, and cannot notify; see `pgquorum logs` there",
+                     json_string_value(json_array_get(lacking, 0)));
+            return;
+        }
+    }
+}
+
 /* A first set-up is stored even if its test fails, since the cause may pass. A replacement is tested first. */
 static int switch_to(const struct cli *cli, enum channel_kind kind, const char *id, const json_t *secret)
 {
@@ -278,6 +299,7 @@ static int switch_to(const struct cli *cli, enum channel_kind kind, const char *
     if (after == NULL)
         return 1;
     result_set_changed(cli, !json_equal(former, secret));
+    await_secret(cli, id);
     return replaces ? 0 : test(cli, channel_names[kind], "");
 }
 

@@ -4,11 +4,31 @@
 #include "pgquorum/agent/agent.h"
 #include "pgquorum/agent/findings/notify.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/secrets.h"
+#include "pgquorum/raft/status.h"
+
+/* The members that answer, and do not have this secret on their disk yet. */
+static json_t *members_without(const struct agent *agent, const char *id)
+{
+    json_t *names = json_array();
+
+    EACH_AGENT_MEMBER(agent, m) {
+        if (!m->absent && !member_status_has_secret(m->status, id))
+            json_array_append_new(names, json_string(m->name));
+    }
+    return names;
+}
 
 void api_notify(struct http_request *r)
 {
-    json_t *reports = json_object();
+    char id[SECRET_ID_LEN];
+    json_t *reports;
 
+    if (query_get(r->query, "lacking", id, sizeof(id))) {
+        reply_json(r, 200, NULL, members_without(r->http->agent, id));
+        return;
+    }
+    reports = json_object();
     EACH_AGENT_MEMBER(r->http->agent, m)
         json_add(reports, m->name, m->status != NULL ? json_from_text(m->status->notify) : NULL);
     reply_json(r, 200, NULL, reports);

@@ -139,8 +139,15 @@ static void run_configured(struct notifier *n, enum channel_kind kind, const str
 
     if (to->secret == NULL) /* only the secret tells how many receivers there are */
         to->secret = secret_of(n, kind, id);
-    if (to->nr != delivery_receivers(to->secret) || strncmp(id, to->receivers->id, SECRET_ID_LEN - 1) != 0)
+    if (to->nr == 0 || strncmp(id, to->receivers->id, SECRET_ID_LEN - 1) != 0) {
         destination_open(n, to, kind, id, v);
+    } else if (to->nr != delivery_receivers(to->secret)) {
+        uint64_t start_epoch = to->receivers->start_epoch; /* a change of primary since then is still to be told */
+
+        destination_open(n, to, kind, id, v);
+        for (unsigned i = 0; i < to->nr; i++)
+            to->receivers[i].start_epoch = start_epoch;
+    }
     for (unsigned i = 0; i < to->nr; i++) {
         if (test != 0)
             to->receivers[i].test = test;

@@ -234,7 +234,6 @@ void secret_store_run(struct secret_store *store, uint64_t now_ms)
     if (now_ms < store->due_ms || json_object_size(store->saved) == 0)
         return;
     store->due_ms = UINT64_MAX;
-    store->sent_ms = send ? now_ms : store->sent_ms;
     json_replace(&store->held, json_object());
     standing = rotation_standing(&agent_state(store->agent)->procedures);
     EACH_PAIR(store->saved, id, secret) {
@@ -243,8 +242,10 @@ void secret_store_run(struct secret_store *store, uint64_t now_ms)
             continue;
         json_object_set_new(store->held, id, json_true());
         json_add(store->awaited, id, json_integer(0));
-        if (send_to_all(store, id, send))
+        if (send_to_all(store, id, send)) {
             store->due_ms = now_ms + SEND_EVERY_MS;
+            store->sent_ms = send ? now_ms : store->sent_ms;
+        }
     }
     agent_publish_secrets(store->agent, store->held);
     delete_unused(store, current, now_ms);

@@ -121,6 +121,8 @@ def test_primary_is_lost_during_a_backup(make_cluster, failover):
     store = Store(cluster)
     first = cluster.start().settle()
     add(first, "before the backup")
+    # pg_control counts whole seconds. With a checkpoint in the second of the start, this could be a restored copy.
+    wait_for(lambda: first.value("select now() - pg_postmaster_start_time() > '2s'"), "a later second")
     first.sql("select pg_start_backup('freeze_start', true)")
     for _ in range(3):
         add(first, *(["during it"] * 3))

@@ -54,17 +54,17 @@ json_t *disk_outlook(const struct http *h)
 
 /* ---- metrics ---- */
 
-/* An unknown figure has no sample. */
+/* A figure that the last minute lacks, as after a start, comes from the current one. An unknown one has no sample. */
 void samples_metrics(const struct http *h, const char *labels, struct buf *out)
 {
     static const char *const full[] = {"pgquorum_disk_full_in_seconds",
                                        "When that disk will be full at its recent rate. Absent unless it is filling."};
     const struct recorder *r = &h->recorder;
-    const struct figures *figures = r->ended_ms != 0 ? &r->previous : &r->current.figures;
     json_auto_t *outlook = disk_outlook(h);
 
     for (enum figure figure = 0; figure < FIGURES; figure++) {
         const struct figure_row *row = &figure_rows[figure];
+        const struct figures *figures = r->previous.of[figure].seconds != 0 ? &r->previous : &r->current.figures;
         json_auto_t *value = measure_json(&figures->of[figure]);
 
         if (row->metric == NULL)

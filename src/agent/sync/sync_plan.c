@@ -575,6 +575,16 @@ static void next_record(const struct sync_view *v, const struct state_sync *base
     assert(sync_agree(ret, wish));
 }
 
+/* Whether the members of `wish` confirm as many copies as `loaded` asks for. An expected one confirms nothing yet. */
+static bool can_replace(const struct sync_view *v, const struct sync_rule *loaded, const struct sync_rule *wish)
+{
+    unsigned streaming = 0;
+
+    for (const struct sync_peer *p = v->peers; p < v->peers + v->peers_nr; p++)
+        streaming += p->state_rank >= 0 && rule_has(wish, p->name);
+    return MIN(wish->n, streaming) >= loaded->n;
+}
+
 /* An adopted primary goes on waiting for standbys that confirm its commits although their agents have not reported. The
  * value is replaced once members can take their place, or when commits would hang for longer than a reconnection. */
 static bool keeps_inherited(const struct sync_view *v, const struct sync_rule *loaded, const struct sync_rule *wish,
@@ -586,7 +596,8 @@ static bool keeps_inherited(const struct sync_view *v, const struct sync_rule *l
         return v->settling || v->unreported > 0;
     if (loaded->n == 0)
         return false;
-    return v->settling || (v->unreported > 0 && v->confirming >= loaded->n && (blocked || wish->n < loaded->n));
+    return v->settling ||
+           (v->unreported > 0 && v->confirming >= loaded->n && (blocked || !can_replace(v, loaded, wish)));
 }
 
 /* The value may have been changed while no agent ran, so the record loses the standbys that it does not wait for. */

@@ -30,9 +30,9 @@ def traced_start(node):
 
 
 def assert_synced_at_once(node, calls):
-    """S128"""
-    assert calls.count("sync(") < FILES / 2
+    """S128. The copy that a member keeps of its diverged commits is no part of the rewind."""
     lines = calls.splitlines()
+    assert sum("sync(" in line and ".pgquorum-copying" not in line for line in lines) < FILES / 2
     unmarked = max(number for number, line in enumerate(lines) if "unlink" in line and MARKER in line)
     threads = {path.name for path in Path(f"/proc/{node.process.pid}/task").iterdir()}
     assert [line for line in lines[:unmarked] if "syncfs(" in line and line.split()[0] in threads]

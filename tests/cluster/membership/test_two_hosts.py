@@ -91,6 +91,8 @@ def test_the_vote_follows_past_a_dead_member(make_cluster):
     wait_for(lambda: "pgquorum remove n2" in cluster.cli("doctor", node=first, check=False).stdout, "the advice")
     assert first.stop() == 0
     assert voters(new) == ["n3"]
+    assert cluster.wait_primary() is new
+    cluster.cli("resume", "--one-disk", "--force", node=new)  # of three hosts, commits would wait for a standby
     new.sql("create table alone ()")
     first.start()
     dead.start()

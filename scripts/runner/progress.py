@@ -13,7 +13,7 @@ from .layer import ROOT, Layer
 INTERVAL_SECONDS = 45
 # The gate is limited by processor time. These are its CPU seconds, with a warm cache and with a cold one.
 BUILD_SECONDS = {"models": (30, 310), "sanitize": (45, 400), "released": (15, 160)}
-LAYER_SECONDS = {"standalone": (80, 80), "harness": (50, 50), "unit": (290, 290), "scenarios": (1100, 1100),
+LAYER_SECONDS = {"standalone": (80, 80), "harness": (50, 50), "unit": (290, 290), "scenarios": (800, 800),
                  "jepsen": (50, 50), "lint": (35, 300), "explorations": (175, 175), "simulation": (100, 100)}
 USEFUL_CORES = 4  # with more, the scenarios wait for their timers
 CACHED_FILES = 2000  # one build leaves more than half as many in ccache

@@ -315,6 +315,9 @@ def test_a_slot_that_somebody_has_moved(make_cluster: Any, version: int) -> None
     (node,) = cluster.nodes
     query(node.dsn(), "ALTER SYSTEM SET wal_retrieve_retry_interval = '200ms'", "SELECT pg_reload_conf()")
 
+    def refusals() -> int:
+        return int(node.whole_log().count("is not where the import has left it"))
+
     @contextlib.contextmanager
     def disconnected() -> Iterator[None]:
         source.sql("ALTER ROLE shop NOLOGIN")
@@ -330,8 +333,10 @@ def test_a_slot_that_somebody_has_moved(make_cluster: Any, version: int) -> None
         for name, move in MOVES.items():
             follow(node, source)
             with disconnected():
+                before = refusals()
                 source.sql("INSERT INTO t (n) VALUES (3)", f"SELECT {move} FROM pg_replication_slots",
                            "INSERT INTO t (n) VALUES (4)")
+            wait_for(lambda before=before: refusals() > before, "the worker's refusal")
             assert "somebody has advanced it" in finish_error(node), name
             assert state(node) == "slot_lost"
             cancel(node, source)

@@ -480,7 +480,8 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
     const struct state_sync *record = &dcs_state(a->cfg.dcs)->sync;
     bool up = pg_role_known(pg);
     bool open = up && !pg->recovery;
-    bool known = open && pg->flush_lsn != 0; /* SQL has shown the primary's setting and its standbys */
+    /* SQL has shown the primary's setting and its standbys, and has had its chance to prove the setting (L28). */
+    bool known = open && pg->flush_lsn != 0 && !pg->sync_names_just_found;
     struct sync_view s;
 
     v->sync.active = record->active;

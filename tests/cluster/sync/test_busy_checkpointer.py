@@ -13,7 +13,7 @@ import pytest
 from lab.features.configuration import configure
 from lab.features.synchronous import names, wait_standbys
 from lab.host import init_cluster
-from lab.processes import freeze, thaw, wait_for
+from lab.processes import freeze, thaw, thawing, wait_for
 from lab.story import with_long_lease
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="strace needs root")
@@ -49,6 +49,13 @@ def waiting_commit(primary, pool):
     return commit
 
 
+def start_before_sql_answers(primary):
+    """The agent then decides as soon as it has its first status."""
+    with thawing(freeze(lambda: [primary.postmaster()])):
+        primary.start()
+        wait_for(lambda: primary.status("/leader") == 200, "the lock")
+
+
 @pytest.mark.parametrize("story", ["untouched", "reset"])
 def test_a_restarted_agent_keeps_successors_unless_it_missed_a_reload(make_cluster, story):
     cluster = with_long_lease(init_cluster(make_cluster))
@@ -67,7 +74,7 @@ def test_a_restarted_agent_keeps_successors_unless_it_missed_a_reload(make_clust
                 wait_for(lambda: primary.value(CHECKPOINTER) == "CheckpointerMain", "an idle checkpointer")
                 waiting_commit(primary, pool)
             with endless_checkpoint(primary, pool):
-                primary.start()
+                start_before_sql_answers(primary)
                 proposal = wait_for(lambda: re.search(RECORD, primary.log()), "the new agent's record")
                 assert proposal[0] == ("Quorum 1 of" if story == "untouched" else "status assigned to []")
         finally:

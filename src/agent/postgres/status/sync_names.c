@@ -75,6 +75,7 @@ void sync_names_read(struct pg *pg)
     pg->facts.commits_blocked = blocked && !pg->facts.recovery;
     pg->facts.sync_names_set = shown[0] != '\0' && !blocked;
     pg->facts.sync_names_loading = strcmp(pg->facts.sync_names, shown) != 0;
+    pg->facts.sync_names_just_found = pg->facts.sync_names_loading && !same && monitor->sync_found;
     if (pg->facts.sync_names_loading || other)
         monitor->sync_looks++;
     else
@@ -93,6 +94,7 @@ void sync_names_reset(struct pg *pg)
 {
     pg->facts.sync_names[0] = '\0';
     pg->facts.sync_names_loading = false;
+    pg->facts.sync_names_just_found = false;
     pg->facts.commits_blocked = false;
     pg->facts.sync_names_shown[0] = '\0';
     pg->monitor.sync_looks = 0;

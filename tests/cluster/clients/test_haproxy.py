@@ -171,9 +171,11 @@ def reloadable(cluster, program):
     """As Debian's unit runs it. Yields a function that reloads it, and returns when the new process serves."""
     with haproxy(cluster, program=program, options=("-W",), NOTIFY_SOCKET="as under systemd") as master:
         def reload():
+            former = set(workers(master))
             master.send_signal(signal.SIGUSR2)
             wait_for(lambda: "Proxy primary stopped" in master.log.read_text(), "the former process to stop listening")
-            assert all("Uid:\t0\t" not in Path(f"/proc/{pid}/status").read_text() for pid in workers(master))
+            (new,) = wait_for(lambda: set(workers(master)) - former, "the new process")
+            wait_for(lambda: "Uid:\t0\t" not in Path(f"/proc/{new}/status").read_text(), "it to give up root")
 
         yield reload
 

@@ -12,10 +12,9 @@
 struct cli;
 
 #define RESULT_HELP "pretty, or json: ask nothing, and print one object with the result"
-#define RESULT_OPTION                        \
-    {                                        \
-        'f', "format", "FORMAT", RESULT_HELP \
-    }
+/* clang-format off */
+#define RESULT_OPTION {'f', "format", "FORMAT", RESULT_HELP}
+/* clang-format on */
 
 enum { CLI_UNDECIDED = 3 }; /* the exit code if a question cannot be asked; nothing was changed */
 

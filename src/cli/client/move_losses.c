@@ -12,6 +12,7 @@
 #include <inttypes.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -191,7 +192,7 @@ static bool inspect_tables(const struct cli *cli, const json_t *leader, int fd)
 static bool warn_of_tables(const struct cli *cli, const json_t *leader)
 {
     FILE *found = fdopen(memfd_create("unlogged tables", MFD_CLOEXEC), "r");
-    text_auto *line = NULL;
+    char *line = NULL;
     size_t size = 0;
     bool complete;
 
@@ -201,6 +202,7 @@ static bool warn_of_tables(const struct cli *cli, const json_t *leader)
     rewind(found);
     while (getdelim(&line, &size, '\0', found) > 0)
         cli_warn(cli, "%s", line);
+    free(line);
     fclose(found);
     return complete;
 }

@@ -107,7 +107,8 @@ enum pg_event {
  *                            problem replay_delayed login_settings logs_connections checksum_failure cache_intake
  * background.c               origin history history_nr
  * status/catch_up.c          maybe_short
- * status/sync_names.c        sync_names sync_names_loading sync_names_set sync_names_shown commits_blocked
+ * status/sync_names.c        sync_names sync_names_loading sync_names_just_found sync_names_set sync_names_shown
+ *                            commits_blocked
  * status/file_status.c       files_ms copies_timeline wal_end_lsn wal_end_timeline wal_end_commit_us
  * status/control.c           control checkpoint system_id limits_short in_backup
  * status/starts.c            starts

@@ -72,6 +72,7 @@ static void test_parse(void **unused)
         /* not to be relied upon */
         {"*", 0, 0},
         {"ANY 1 (*)", 0, 0},
+        {"2 (a, \"*\")", 0, 0},
         {"ANY 1 (a,*)", 0, 0},
         {"a,a", 0, 0},
         {"2 (a)", 0, 0},

@@ -127,6 +127,8 @@ static const char *parse_name(const char *at, char ret[NAME_LEN], bool *ret_quot
             ret[n++] = *at;
         }
         at++;
+    } else if (*at == '*') {
+        ret[n++] = *at++;
     } else {
         while (isalnum((unsigned char)*at) || *at == '_' || *at == '$') {
             if (n == NAME_LEN - 1)
@@ -178,14 +180,22 @@ static bool parse_rule(const char *text, struct sync_rule *rule)
     }
     rule->n = (unsigned)strtoul(at, &end, 10);
     at = spaces(end);
-    return *at == '(' && parse_list(at + 1, ')', rule) && rule->n <= rule->names_nr;
+    return *at == '(' && parse_list(at + 1, ')', rule);
 }
 
 void sync_rule_parse(const char *text, struct sync_rule *ret)
 {
     memset(ret, 0, sizeof(*ret));
-    if (!parse_rule(text, ret))
+    if (!parse_rule(text, ret) || ret->n > ret->names_nr || rule_has(ret, "*"))
         memset(ret, 0, sizeof(*ret));
+}
+
+/* How many standbys a commit waits for, also if the value does not say which. */
+static unsigned copies_awaited(const char *text)
+{
+    struct sync_rule rule = {0};
+
+    return parse_rule(text, &rule) ? rule.n : 0;
 }
 
 /* ---- quorums ---- */
@@ -575,29 +585,29 @@ static void next_record(const struct sync_view *v, const struct state_sync *base
     assert(sync_agree(ret, wish));
 }
 
-/* Whether the members of `wish` confirm as many copies as `loaded` asks for. An expected one confirms nothing yet. */
-static bool can_replace(const struct sync_view *v, const struct sync_rule *loaded, const struct sync_rule *wish)
+/* Whether the members of `wish` confirm so many copies. An expected one confirms nothing yet. */
+static bool can_replace(const struct sync_view *v, unsigned copies, const struct sync_rule *wish)
 {
     unsigned streaming = 0;
 
     for (const struct sync_peer *p = v->peers; p < v->peers + v->peers_nr; p++)
         streaming += p->state_rank >= 0 && rule_has(wish, p->name);
-    return MIN(wish->n, streaming) >= loaded->n;
+    return MIN(wish->n, streaming) >= copies;
 }
 
 /* An adopted primary goes on waiting for standbys that confirm its commits although their agents have not reported. The
  * value is replaced once members can take their place, or when commits would hang for longer than a reconnection. */
-static bool keeps_inherited(const struct sync_view *v, const struct sync_rule *loaded, const struct sync_rule *wish,
-                            bool blocked)
+static bool keeps_inherited(const struct sync_view *v, const struct sync_rule *wish, bool blocked)
 {
+    unsigned copies = copies_awaited(v->loaded);
+
     if (v->wanted != NULL || v->wanted_user)
         return false;
     if (v->loading) /* `loaded` is empty only because the value does not count yet */
         return v->settling || v->unreported > 0;
-    if (loaded->n == 0)
+    if (copies == 0)
         return false;
-    return v->settling ||
-           (v->unreported > 0 && v->confirming >= loaded->n && (blocked || !can_replace(v, loaded, wish)));
+    return v->settling || (v->unreported > 0 && v->confirming >= copies && (blocked || !can_replace(v, copies, wish)));
 }
 
 /* The value may have been changed while no agent ran, so the record loses the standbys that it does not wait for. */
@@ -681,7 +691,7 @@ void sync_decide(const struct sync_view *v, struct sync_step *ret)
     sync_rule_text(&wish, v->mode == SYNC_QUORUM, text);
     sync_rule_parse(v->loaded, &loaded);
     settled = strcmp(text, v->loaded) == 0;
-    ret->inherited = keeps_inherited(v, &loaded, &wish, ret->blocked);
+    ret->inherited = keeps_inherited(v, &wish, ret->blocked);
     if (ret->inherited && !settled) {
         keep_inherited(v, &base, &loaded, ret);
         return;

@@ -119,9 +119,10 @@ static void view_peers(const struct agent *a, const struct ha_view *v, struct sy
  * confirmed nothing. A primary that commits alone already does not stop for them. */
 static void view_expected(const struct agent *a, const struct ha_view *v, struct sync_view *s)
 {
-    const char *names = a->sync.wanted_known ? s->wanted : s->loaded; /* a restarted agent has asked for none yet */
+    /* A restarted agent has asked for no value yet, and the one that it has found may still lack its proof. */
+    bool waits = a->sync.wanted_known ? s->wanted != NULL && s->wanted[0] != 0 : s->loaded[0] != 0 || s->loading;
 
-    if (s->open && (names == NULL || names[0] == 0))
+    if (s->open && !waits)
         return;
     for (const struct ha_peer *peer = v->peers; peer < v->peers + v->peers_nr; peer++) {
         /* After a switchover it only stands in, until it starts as a standby. */
@@ -159,7 +160,7 @@ static void view_confirming(struct agent *a, const struct ha_view *v, struct syn
         s->confirming++;
         s->unreported += peer == NULL || (a->settings.founding && !(peer->fresh && peer->running));
     }
-    if (a->settings.founding && (a->sync.settling_ms == 0 || s->unreported < a->sync.unreported))
+    if ((a->settings.founding && a->sync.settling_ms == 0) || s->unreported < a->sync.unreported)
         a->sync.settling_ms = v->now_ms + SETTLE_MS;
     a->sync.unreported = s->unreported;
     s->settling = v->now_ms < a->sync.settling_ms;

@@ -14,7 +14,7 @@ from psycopg2.extras import PhysicalReplicationConnection
 
 from lab.cluster import PASSWORD
 from lab.plain_postgres import PlainPostgres
-from lab.processes import wait_for
+from lab.processes import freeze, thawing, wait_for
 
 
 def running_pair(cluster, names):
@@ -54,13 +54,48 @@ def test_standby_without_an_agent_stays_synchronous(make_cluster, mode):
         assert "synchronous_standby_names = 'n2'" in Path(primary.data, "postgresql.conf").read_text()
 
 
+def pair_before_its_first_agent(make_cluster, names, **more):
+    cluster = make_cluster(size=2, dcs={"synchronous_mode": True}, **more)
+    cluster.founders = cluster.nodes[:1]
+    cluster.nodes[0].write_config()
+    running_pair(cluster, names)
+    return cluster
+
+
+def decision(primary):
+    return wait_for(lambda: re.search("(keeping )?synchronous_standby_names = '.*'", primary.log()), "the decision")[0]
+
+
+def test_an_inherited_wildcard_is_kept(make_cluster):
+    primary = pair_before_its_first_agent(make_cluster, "*").nodes[0]
+    primary.start()
+    assert decision(primary) == "keeping synchronous_standby_names = '*'"
+
+
+def test_an_inherited_standby_may_reconnect_after_a_restart_of_the_agent(make_cluster):
+    cluster = pair_before_its_first_agent(make_cluster, "n2", ttl=20)
+    primary, standby = cluster.nodes
+    source = primary.dsn(user="replicator", password=f"'replication {PASSWORD}'", application_name="n2")
+    standby.sql("alter system set primary_conninfo = %s", source)
+    standby.sql("alter system set wal_retrieve_retry_interval = 100")
+    standby.sql("select pg_reload_conf()")
+    primary.start()
+    decision(primary)
+    primary.kill_agent()
+    primary.start()
+    assert decision(primary) == "keeping synchronous_standby_names = 'n2'"
+    wait_for(lambda: primary.rest("/patroni")[1].get("replication"), "the agent to see the standby")
+    with thawing(freeze(lambda: [standby.postmaster()])):
+        primary.sql("select pg_terminate_backend(pid) from pg_stat_replication")
+        wait_for(lambda: not primary.rest("/patroni")[1].get("replication"), "the agent to miss it")
+    wait_for(lambda: primary.rest("/patroni")[1].get("replication"), "its return")
+    assert "synchronous_standby_names = ''" not in primary.log()
+
+
 def test_inherited_value_while_the_checkpointer_is_not_seen_idle(make_cluster):
     """The value does not count as loaded then. Before PostgreSQL 14, every spread checkpoint has this effect."""
-    cluster = make_cluster(size=2, dcs={"synchronous_mode": True})
+    cluster = pair_before_its_first_agent(make_cluster, "n2")
     primary = cluster.nodes[0]
-    cluster.founders = [primary]
-    primary.write_config()
-    running_pair(cluster, "n2")
     checkpointer = primary.value("select pid from pg_stat_activity where backend_type = 'checkpointer'")
     primary.sql("create table filler as select generate_series(1, 10000)")
     waits = "select coalesce(wait_event, '') from pg_stat_activity where pid = %s"

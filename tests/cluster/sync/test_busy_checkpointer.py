@@ -94,3 +94,15 @@ def test_a_restarted_agent_needs_a_waiting_commit(make_cluster):
         primary.start()
         outcome = wait_for(lambda: re.search("no_successor lasts|Quorum 1 of", primary.log()), "an alarm or a record")
         assert outcome[0] == "no_successor lasts"
+
+
+def test_commits_of_two_hosts_wait_while_both_agents_restart(make_cluster):
+    """L20. The standby streams, but its agent has not reported when the primary's decides."""
+    cluster = with_long_lease(init_cluster(make_cluster, 2, witness=True))
+    primary = cluster.settle()
+    (standby,) = wait_standbys(cluster, 1)
+    with ThreadPoolExecutor() as pool, endless_checkpoint(primary, pool), thawing(standby.freeze_agent()):
+        primary.kill_agent()
+        primary.start()
+        decision = wait_for(lambda: re.search("synchronous_standby_names = '(.*)'", primary.log()), "the decision")
+        assert decision[1] == f"ANY 1 ({standby.name})"

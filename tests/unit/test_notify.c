@@ -439,6 +439,24 @@ static void an_alarm_lasts_until_its_member_is_well(void **state)
     RECEIVES(s, 60, "n1: ended postgres_down ended no_successor; ");
 }
 
+static void an_alarm_lasts_while_its_rule_lacks_the_facts(void **state)
+{
+    struct site *s = *state;
+
+    run(s, 60);
+    FINDING_ADD(&s->t->j, streaming_fails, "n3", "n3", "refused");
+    FINDING_ADD(&s->t->j, backup_unrestorable, NULL, "a segment is missing");
+    RECEIVES(s, 60, "n1: began streaming_fails began backup_unrestorable; ");
+    repair(s);
+    s->t->j.without_primary = true;
+    RECEIVES(s, 3600, "");
+    repair(s);
+    s->t->j.window_unchecked = true;
+    RECEIVES(s, 3600, "n1: ended streaming_fails; ");
+    repair(s);
+    RECEIVES(s, 60, "n1: ended backup_unrestorable; ");
+}
+
 static void a_failed_delivery_passes_to_the_next_node(void **state)
 {
     struct site *s = *state;
@@ -758,6 +776,7 @@ int main(int argc, char **argv)
         TEST(a_node_without_a_majority_reports_only_that),
         TEST(each_failover_is_sent_once),
         TEST(an_alarm_lasts_until_its_member_is_well),
+        TEST(an_alarm_lasts_while_its_rule_lacks_the_facts),
         TEST(a_failed_delivery_passes_to_the_next_node),
         TEST(an_outage_of_the_receiver_delays_the_message),
         TEST(an_alarm_within_an_outage_is_sent_once_afterwards),

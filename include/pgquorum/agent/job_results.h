@@ -47,6 +47,7 @@ JSON_STRUCT(window_gap, WINDOW_GAP)
     X(TEXT, doubtful) /* the label of the newest backup, if that may lack rows (chain.h) */ \
     X(TEXT, broken) /* why the newest backup is broken (backup_files.h), if an older one takes its place */ \
     X(TEXT, foreign_backup) X(U64, outranked_by) /* a label and a timeline of another history (survivor.h) */ \
+    X(FLAG, before_fork) /* the archive ends before the primary's timeline begins, so a gap there does not show yet */ \
     X(JSON, cost) /* a number: thousands of names, and segments read; NULL if the window was not checked */ \
     X(U64, until) X(JSON, key) X(JSON, sizes) /* for its cache; the last two are not published */
 #define REPOSITORY_REPORT(X) \
@@ -57,6 +58,12 @@ JSON_STRUCT(newest_backup, NEWEST_BACKUP)
 JSON_STRUCT(repository_space, REPOSITORY_SPACE)
 JSON_STRUCT(restorable_window, RESTORABLE_WINDOW)
 JSON_STRUCT(repository_report, REPOSITORY_REPORT)
+
+/* Whether a primary's report would show a gap, if there were one. */
+static inline bool window_is_checked(struct repository_report report)
+{
+    return report.cost != NULL && !report.before_fork;
+}
 
 /* "archive_received" gets the first, and returns the second. */
 #define RECEIVED_ARGUMENTS(X) X(COUNT, timeline) X(COUNT, segment_size) X(COUNT, block_size)

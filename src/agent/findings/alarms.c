@@ -40,6 +40,11 @@ static const char *const out_of_contact[] = {"member_unreachable", "member_refus
 static const char *const not_running[] = {"postgres_down", "member_cloning", NULL};
 static const char *const not_following[] = {
     "not_streaming", "archive_only", "streaming_fails", "wal_gone", "replay_fails", NULL};
+/* The only alarms that end while there is no primary. */
+static const char *const of_raft_alone[] = {"no_majority", "paused", NULL};
+/* What the primary's check of the restorable window finds. */
+static const char *const of_window[] = {"backup_unrestorable", "backup_window_gap", "backup_broken", "backup_doubtful",
+                                        "repository_taken_over", "repository_second_writer", NULL};
 
 /* Whether the member's agent was stopped on purpose, as for a reboot. An empty name stands for any member. */
 static bool stopped(const struct judge_input *in, const char *name)
@@ -167,10 +172,12 @@ static bool is_stage_of_outage(const char *code)
 
 bool alarms_may_end(const struct judgement *j, const char *code, const char *member)
 {
+    if (j->without_primary && !text_listed(of_raft_alone, code))
+        return false;
+    if (j->window_unchecked && text_listed(of_window, code))
+        return false;
     if (same_text(code, "no_successor")) /* a member that is being recreated does not count as a standby */
         return judgement_find(j, "no_standby", NULL) == NULL || find_listed(j, not_running, NULL) == NULL;
-    if (same_text(code, "commits_wait")) /* without a primary, no commit waits */
-        return judgement_find(j, "no_primary", NULL) == NULL;
     if (member[0] == '\0')
         return true;
     if (alarms_contact_lost(j, member) != NULL || find_listed(j, not_running, member) != NULL)

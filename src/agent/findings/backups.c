@@ -116,6 +116,7 @@ static void judge_window(struct judgement *j, const struct judge_input *in, stru
     char from[32], to[32];
     struct finding *f;
 
+    j->window_unchecked = !window_is_checked(seen);
     if (seen.lost != NULL) {
         FINDING_ADD(j, backup_window_shrunk, NULL, judge_date((int64_t)lost.from, from),
                     judge_date((int64_t)lost.to, to));
@@ -153,7 +154,7 @@ static void judge_repository(struct judgement *j, const struct judge_input *in, 
             FINDING_ADD(j, pgbackrest_can_hang, m->shown.name, m->shown.name, seen.can_hang);
         if (seen.refusal[0] != '\0')
             FINDING_ADD(j, bucket_refuses, m->shown.name, m->shown.name, seen.refusal);
-        if (report != NULL && m->shown.leader && !follows)
+        if (judge_present(m) && m->shown.leader && !follows)
             judge_window(j, in, seen, m->shown.status->timeline);
         backup_keep_newer(&measured, seen.size != 0 ? json_incref(report) : NULL);
         backup_keep_newer(&newest, report);

@@ -137,6 +137,7 @@ void judge_leader(struct judgement *j, const struct judge_input *in)
     uint32_t grace_ms = leader_grace_ms(in);
     char date[32];
 
+    j->without_primary = !in->leader_ready;
     if (in->commits_wait) {
         FINDING_ADD(j, commits_wait, NULL, in->leader_text, remedies)->grace_ms =
             commits_stalled(in) ? 0 : grace_ms + GRACE_MOMENT_MS;

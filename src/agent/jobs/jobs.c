@@ -386,7 +386,7 @@ static void note_received(struct jobs *j)
     if (given == NULL || j->received.input == NULL)
         return;
     j->received_timeline = (uint32_t)received_arguments_of(json_object_get(j->received.input, "arguments")).timeline;
-    if (received_result_of(given).archived > 0)
+    if (received_result_of(given).archived > 0 || repository_report_of(j->cfg.local->repository).before_fork)
         j->gaps_filled++;
     if (j->received_timeline == j->cfg.pg->facts.timeline)
         received_wal_release(j->cfg.pg);
@@ -596,7 +596,7 @@ static int64_t check_pause_s(const struct jobs *j, const struct backup_settings 
 
     if (j->check_failures > 0 && j->check_failures <= QUICK_RECHECKS)
         return QUICK_RECHECK_S;
-    if (seen.error[0] != '\0' || seen.unprotected[0] != '\0' || (primary && seen.gaps == NULL))
+    if (seen.error[0] != '\0' || seen.unprotected[0] != '\0' || seen.before_fork || (primary && seen.gaps == NULL))
         return MIN(RECHECK_S, settings->check_every_s);
     return settings->check_every_s;
 }

@@ -106,7 +106,8 @@ json_t *backups_document(struct http *h)
     json_add(document, "gaps", with_times(window.gaps, "from", "to"));
     json_add_text(document, "unprotected", window.unprotected);
     json_add_text(document, "broken", window.broken);
-    json_add_true(document, "window_checked", is_current(h, leaders) && window.cost != NULL && window.error[0] == '\0');
+    json_add_true(document, "window_checked",
+                  is_current(h, leaders) && window_is_checked(window) && window.error[0] == '\0');
     json_add(document, "last_backup", time_of(ended_s));
     json_add(document, "last_proof", time_of(member_count(report, "proven")));
     if (proof != NULL && proof->changed_us / 1000000 >= ended_s)

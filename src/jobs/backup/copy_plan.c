@@ -725,7 +725,7 @@ json_t *copy_window(struct copy *c, const struct copy_target *target, const char
     struct search s = {.target = *target};
     struct restorable_window window = {0};
     bool ok = archived_open(&s.archive, c, target->timeline, sizes) && search_choose_timeline(&s);
-    uint64_t newest = ok ? search_newest_segment(&s) : 0, last;
+    uint64_t newest = ok ? search_newest_segment(&s) : 0, last, fork = 0;
     uint32_t timeline;
     size_t names;
     json_t *ret;
@@ -734,10 +734,12 @@ json_t *copy_window(struct copy *c, const struct copy_target *target, const char
     if (ok && segment_parse(archived, s.archive.segment_size, &timeline, &last) && timeline == target->timeline &&
         wal_is_segment(archived) && last > newest)
         newest = last;
-    /* This primary's archiver begins at its fork. A former one may have given up the segments before it. */
-    if (ok && c->expects_fork && s.path.n > 0 &&
-        s.path.lines[s.path.n - 1].lsn / s.archive.segment_size > newest)
-        newest = s.path.lines[s.path.n - 1].lsn / s.archive.segment_size - 1;
+    /* This primary's archiver begins at its fork. Earlier segments may be late, or a former one has given them up. */
+    if (ok && s.path.n > 0)
+        fork = s.path.lines[s.path.n - 1].lsn / s.archive.segment_size;
+    if (c->expects_fork && fork > newest)
+        newest = fork - 1;
+    window.before_fork = fork > newest + 1;
     if (ok) {
         archived_note_failovers(&s.archive, &s.path);
         find_other_writers(&s, &window);

@@ -84,8 +84,8 @@ static void prove_alive(PGconn *conn)
 }
 
 /* Returns copy_window(), cached in a file because reading the archive is expensive. A result is reused for one check
- * interval per unit of its "cost", or one second per unit while the newest commits cannot be restored. It is empty on
- * a standby, which does not know what the archive should have. */
+ * interval per unit of its "cost", or one second per unit while the newest commits cannot be restored or the archive
+ * ends before the fork. It is empty on a standby, which does not know what the archive should have. */
 static struct restorable_window window_of(struct backup_job *job, PGconn *conn, json_t *backups)
 {
     PGresult *res = PQexec(conn, "SELECT left(pg_walfile_name(pg_current_wal_lsn()), 8), last_archived_wal "
@@ -123,7 +123,7 @@ static struct restorable_window window_of(struct backup_job *job, PGconn *conn, 
         window.from = window_gap_of(json_array_get(window.gaps, 0)).to;
         json_array_remove(window.gaps, 0);
     }
-    unit_s = window.unprotected[0] != '\0' ? 1 : job->settings.check_every_s;
+    unit_s = window.unprotected[0] != '\0' || window.before_fork ? 1 : job->settings.check_every_s;
     window.until = (uint64_t)(time(NULL) + json_integer_value(window.cost) * unit_s);
     window.key = key;
     (void)json_dump_file(restorable_window_json(window), path, 0);

@@ -45,8 +45,8 @@ struct alarms {
 void alarms_advance(struct alarms *all, const struct judge_input *in, const struct judgement *j);
 /* The finding that this member is out of contact; NULL none. */
 const struct finding *alarms_contact_lost(const struct judgement *j, const char *member);
-/* Whether the absence of this finding would show that its subject is well. It does not while another finding hides
- * it, or describes the next stage of the same outage. */
+/* Whether the absence of this finding would show that its subject is well. It does not while its rule lacks the
+ * facts, or while another finding hides it or describes the next stage of the same outage. */
 bool alarms_may_end(const struct judgement *j, const char *code, const char *member);
 /* Whether an alarm that was raised at this level, perhaps by another node, is over. The subject "" asks about all. */
 bool alarms_are_over(const struct alarms *all, const char *code, const char *member, const char *subject,

@@ -133,6 +133,7 @@ def assert_nothing_leaves_the_primary(cluster, fault):
         with FAULTS[fault](cluster, old):
             for door in doors:
                 door.knock()
+                assert not door.has_learned()
             assert [door for door in doors if door.has_learned()] == []
             commits = len(doors) - 1  # that of the plain subscription does not wait
             waiting = all_waiting(old, commits + 6)  # and three senders, and three pollers

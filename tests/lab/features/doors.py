@@ -183,10 +183,16 @@ class Worker(Door):
 
 
 class CanceledWorker(Worker):
+    """Its report would still be held, but any session would find the row."""
+
+    def is_visible(self) -> bool:
+        return bool(self.primary.sql("select 1 from orders where id = %s", self.id))
+
     def knock(self) -> None:
         super().knock()
         self.primary.sql("select pg_cancel_backend(%s)", self.pid)
-        wait_for(lambda: self.has_learned() or holds_a_cancel(self.pid), "the cancel request to arrive")
+        wait_for(lambda: self.is_visible() or holds_a_cancel(self.pid), "the cancel request to arrive")
+        assert not self.is_visible()
 
 
 class TerminatedWorker(Worker):

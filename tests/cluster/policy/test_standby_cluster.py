@@ -1,6 +1,7 @@
 """A cluster that follows another one, becomes independent, and follows again (acceptance 9)."""
 
 import os
+import shutil
 import subprocess
 from contextlib import closing
 from itertools import accumulate
@@ -307,7 +308,7 @@ def test_from_an_archive_only(make_cluster):
 
 
 def test_switchover_after_two_failovers_of_the_remote_primary(remote):
-    """Nobody records where the remote primary's timelines begin."""
+    """The first one gives up WAL that this cluster's leader had at its grant, more than maximum_lag_on_failover."""
     cluster, plain = remote
     for node in cluster.nodes:
         node.extra = {"restapi": CALLER}
@@ -324,10 +325,20 @@ def test_switchover_after_two_failovers_of_the_remote_primary(remote):
 
     leader = leads(cluster)
     all_stream(1)
+    plain.stop()
+    lagging = f"{plain.data}.lagging"
+    run(["cp", "-a", plain.data, lagging])
+    plain.start("wal_log_hints=on")
+    sql(plain, "create table pages as select repeat('x', 1000) from generate_series(1, 3000)")
+    for node in cluster.nodes:
+        word(plain, node, f"lost on {node}")
     leader = switch_over(leader)
     all_stream(1)
     for timeline in (2, 3):
         plain.stop()
+        if timeline == 2:
+            shutil.rmtree(plain.data)
+            os.rename(lagging, plain.data)
         Path(plain.data, "standby.signal").touch()
         plain.start("wal_log_hints=on")
         sql(plain, "select pg_promote()", "checkpoint")

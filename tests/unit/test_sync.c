@@ -220,6 +220,11 @@ static void test_adopted_primary(void **unused)
         expect_keep(&s);
         s.v.confirming = 1;
         expect_set(&s, "n3");
+        s.v.loaded = "ANY 2 (*)";
+        s.v.confirming = 2;
+        expect_set(&s, "n3"); /* the other one may never get an agent */
+        s.v.peers_nr = 0;
+        expect_keep(&s);
     }
 }
 

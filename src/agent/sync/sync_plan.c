@@ -585,19 +585,21 @@ static void next_record(const struct sync_view *v, const struct state_sync *base
     assert(sync_agree(ret, wish));
 }
 
-/* Whether the members of `wish` confirm so many copies. An expected one confirms nothing yet. */
-static bool can_replace(const struct sync_view *v, unsigned copies, const struct sync_rule *wish)
+/* Whether the members of `wish` confirm as many copies as `loaded` asks for. An expected one confirms nothing yet. A value
+ * with a wildcard allows no failover, so it yields to the first member. */
+static bool can_replace(const struct sync_view *v, const struct sync_rule *loaded, const struct sync_rule *wish)
 {
     unsigned streaming = 0;
 
     for (const struct sync_peer *p = v->peers; p < v->peers + v->peers_nr; p++)
         streaming += p->state_rank >= 0 && rule_has(wish, p->name);
-    return MIN(wish->n, streaming) >= copies;
+    return MIN(wish->n, streaming) >= MAX(loaded->n, 1);
 }
 
 /* An adopted primary goes on waiting for standbys that confirm its commits although their agents have not reported. The
  * value is replaced once members can take their place, or when commits would hang for longer than a reconnection. */
-static bool keeps_inherited(const struct sync_view *v, const struct sync_rule *wish, bool blocked)
+static bool keeps_inherited(const struct sync_view *v, const struct sync_rule *loaded, const struct sync_rule *wish,
+                            bool blocked)
 {
     unsigned copies = copies_awaited(v->loaded);
 
@@ -607,7 +609,7 @@ static bool keeps_inherited(const struct sync_view *v, const struct sync_rule *w
         return v->settling || v->unreported > 0;
     if (copies == 0)
         return false;
-    return v->settling || (v->unreported > 0 && v->confirming >= copies && (blocked || !can_replace(v, copies, wish)));
+    return v->settling || (v->unreported > 0 && v->confirming >= copies && (blocked || !can_replace(v, loaded, wish)));
 }
 
 /* The value may have been changed while no agent ran, so the record loses the standbys that it does not wait for. */
@@ -691,7 +693,7 @@ void sync_decide(const struct sync_view *v, struct sync_step *ret)
     sync_rule_text(&wish, v->mode == SYNC_QUORUM, text);
     sync_rule_parse(v->loaded, &loaded);
     settled = strcmp(text, v->loaded) == 0;
-    ret->inherited = keeps_inherited(v, &wish, ret->blocked);
+    ret->inherited = keeps_inherited(v, &loaded, &wish, ret->blocked);
     if (ret->inherited && !settled) {
         keep_inherited(v, &base, &loaded, ret);
         return;

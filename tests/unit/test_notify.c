@@ -451,7 +451,7 @@ static void an_alarm_lasts_while_its_rule_lacks_the_facts(void **state)
     s->t->j.without_primary = true;
     RECEIVES(s, 3600, "");
     repair(s);
-    s->t->j.window_unchecked = true;
+    s->t->j.backups_unchecked = true;
     RECEIVES(s, 3600, "n1: ended streaming_fails; ");
     repair(s);
     RECEIVES(s, 60, "n1: ended backup_unrestorable; ");

@@ -42,9 +42,6 @@ static const char *const not_following[] = {
     "not_streaming", "archive_only", "streaming_fails", "wal_gone", "replay_fails", NULL};
 /* The only alarms that end while there is no primary. */
 static const char *const of_raft_alone[] = {"no_majority", "paused", NULL};
-/* What the primary's check of the restorable window finds. */
-static const char *const of_window[] = {"backup_unrestorable", "backup_window_gap", "backup_broken", "backup_doubtful",
-                                        "repository_taken_over", "repository_second_writer", NULL};
 
 /* Whether the member's agent was stopped on purpose, as for a reboot. An empty name stands for any member. */
 static bool stopped(const struct judge_input *in, const char *name)
@@ -170,11 +167,16 @@ static bool is_stage_of_outage(const char *code)
     return text_listed(out_of_contact, code) || text_listed(not_running, code) || text_listed(not_following, code);
 }
 
+static bool is_about_backups(const char *code)
+{
+    return starts_with(code, "backup_") || starts_with(code, "repository_") || starts_with(code, "bucket_");
+}
+
 bool alarms_may_end(const struct judgement *j, const char *code, const char *member)
 {
     if (j->without_primary && !text_listed(of_raft_alone, code))
         return false;
-    if (j->window_unchecked && text_listed(of_window, code))
+    if (j->backups_unchecked && is_about_backups(code))
         return false;
     if (same_text(code, "no_successor")) /* a member that is being recreated does not count as a standby */
         return judgement_find(j, "no_standby", NULL) == NULL || find_listed(j, not_running, NULL) == NULL;

@@ -116,7 +116,7 @@ static void judge_window(struct judgement *j, const struct judge_input *in, stru
     char from[32], to[32];
     struct finding *f;
 
-    j->window_unchecked = !window_is_checked(seen);
+    j->backups_unchecked = !window_is_checked(seen);
     if (seen.lost != NULL) {
         FINDING_ADD(j, backup_window_shrunk, NULL, judge_date((int64_t)lost.from, from),
                     judge_date((int64_t)lost.to, to));
@@ -176,10 +176,12 @@ void judge_backups(struct judgement *j, const struct judge_input *in)
     bool follows = json_object_size(json_object_get(config, "standby_cluster")) > 0;
     struct backup_settings settings;
 
-    if (running != NULL && strcmp(running->kind, PROCEDURE_BACKUP_SETUP) == 0)
+    if (running != NULL && strcmp(running->kind, PROCEDURE_BACKUP_SETUP) == 0) {
+        j->backups_unchecked = true;
         judgement_pass(j, NULL, "backups are being set up");
-    else if (backup_configured(config, &settings))
+    } else if (backup_configured(config, &settings)) {
         judge_repository(j, in, &settings, follows);
-    else if (config != NULL && !follows && !archives(in))
+    } else if (config != NULL && !follows && !archives(in)) {
         FINDING_ADD(j, no_backups, NULL);
+    }
 }

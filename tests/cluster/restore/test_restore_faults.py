@@ -5,13 +5,14 @@ import shutil
 import signal
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
+from datetime import datetime
 from pathlib import Path
 
 import pytest
 
 from lab.features import s3
 from lab.features.backups import (UNSCHEDULED, archive, assert_restorable, backed_up_cluster, backup, backup_json,
-                                  new_directory, restorable_to)
+                                  new_directory)
 from lab.features.findings import in_api, seen_everywhere
 from lab.features.restore import (assert_everywhere, beside, insert, prepare, record, refused, restore, rows,
                                   with_an_accident)
@@ -124,7 +125,7 @@ def test_the_window_does_not_pass_wal_that_the_primary_has_kept(make_cluster):
         restore(cluster, "cancel")
     command.result()
     cluster.settle()
-    wait_for(lambda: backup_json(cluster, "list").get("window_checked"), "a check of the repository")
+    wait_for(lambda: node.rest("/backups")[1].get("current"), "a check of the repository")
     later = "select clock_timestamp() > %s::timestamptz + '1s'"  # the window has whole seconds
     wait_for(lambda since=insert(cluster, 4): node.value(later, since), "the next second")
     behind_the_gap = node.value("select date_trunc('second', clock_timestamp())")
@@ -132,7 +133,8 @@ def test_the_window_does_not_pass_wal_that_the_primary_has_kept(make_cluster):
     archived = archive(cluster)
     wait_for(lambda: cluster.members(node)[node.name]["pgquorum"].get("last_archived", {}).get("wal") == archived,
              "the member's status")
-    assert restorable_to(cluster) < behind_the_gap
+    # `backup list` would wait for the next check, which finds the gap.
+    assert datetime.fromisoformat(node.rest("/backups")[1]["restorable_to"]) < behind_the_gap
 
     for segment in kept:
         segment.chmod(0o600)

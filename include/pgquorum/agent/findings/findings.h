@@ -61,7 +61,7 @@ struct judgement {
     unsigned nr;
     json_t *passed;         /* the checks that found nothing, for people; NULL none */
     bool without_primary;   /* so the rules that need one have found nothing */
-    bool window_unchecked;  /* likewise those that need the primary's check of the restorable window */
+    bool backups_unchecked; /* likewise those that need the primary's check of the repository */
     bool failed;            /* out of memory */
     struct finding discard; /* takes what does not fit */
 };

@@ -585,8 +585,8 @@ static void next_record(const struct sync_view *v, const struct state_sync *base
     assert(sync_agree(ret, wish));
 }
 
-/* Whether the members of `wish` confirm as many copies as `loaded` asks for. An expected one confirms nothing yet. A value
- * with a wildcard allows no failover, so it yields to the first member. */
+/* Whether the members of `wish` confirm as many copies as `loaded` asks for. An expected one confirms nothing yet.
+ * A value with a wildcard allows no failover, so it yields to the first member. */
 static bool can_replace(const struct sync_view *v, const struct sync_rule *loaded, const struct sync_rule *wish)
 {
     unsigned streaming = 0;

@@ -132,6 +132,7 @@ def test_smart_shutdown_is_no_healthy_primary(make_cluster):
     with contextlib.closing(primary.connect()) as session:
         os.kill(primary.postmaster(), signal.SIGTERM)
         wait_for(lambda: primary.status("/primary") == 503, "the health check to fail")
-        assert cluster.cli("doctor", check=False).returncode == 1
+        # In an agent's first five seconds, a server that refuses logins is only a risk.
+        wait_for(lambda: cluster.cli("doctor", check=False).returncode == 1, "doctor to fail", 10)
         session.cursor().execute("insert into t values (2)")
     wait_for(lambda: not primary.postgres_pids(), "the end of the shutdown")

@@ -22,7 +22,7 @@
 #include <unistd.h>
 
 #define BASE_FILE "postgresql.base.conf"
-#define GUARDED "archive_command = '" STANDBY_GUARD
+#define ARCHIVE_COMMAND "archive_command = '"
 #define HEADER "# `pgquorum reset --dissolve` has written this file. It is yours to edit.\n"
 
 struct standalone {
@@ -98,8 +98,8 @@ static void add_line(struct standalone *a, const json_t *values, const char *lin
         buf_printf(&a->text, "%s\n# The settings of the former cluster:\n", base != NULL ? base : line);
     } else if (starts_with(name, "ssl_") && find_moved(a, member_text(values, name), path)) {
         keep_tls_file(a, name, path);
-    } else if (starts_with(line, GUARDED)) { /* the server is no standby any more */
-        buf_printf(&a->text, "archive_command = '%s\n", line + strlen(GUARDED));
+    } else if (starts_with(line, ARCHIVE_COMMAND STANDBY_GUARD)) { /* the server is no standby any more */
+        buf_printf(&a->text, ARCHIVE_COMMAND "%s\n", archive_command_unguarded(line + strlen(ARCHIVE_COMMAND)));
     } else if (!text_listed(found_by_default, name) || !find_moved(a, member_text(values, name), path)) {
         buf_printf(&a->text, "%s\n", line);
     }

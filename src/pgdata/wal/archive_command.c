@@ -4,9 +4,14 @@
 
 #include <string.h>
 
+static const char *without(const char *guard, const char *setting)
+{
+    return starts_with(setting, guard) ? setting + strlen(guard) : setting;
+}
+
 const char *archive_command_unguarded(const char *setting)
 {
-    return starts_with(setting, STANDBY_GUARD) ? setting + strlen(STANDBY_GUARD) : setting;
+    return without(PLACEHOLDER_GUARD, without(STANDBY_GUARD, setting));
 }
 
 void archive_command_expand(const char *command, const char *path, const char *name, const char *restart,

@@ -9,8 +9,11 @@
 
 /* Precedes a standby's archive_command (S151). PostgreSQL runs the command in the data directory. */
 #define STANDBY_GUARD "test -e standby.signal || { echo pgquorum has not promoted this server >&2; exit 1; }; "
+/* Follows that with archive_mode = always. PostgreSQL archives each history file that it streams, and a placeholder,
+ * which has only comments, could overwrite the archive's genuine file. */
+#define PLACEHOLDER_GUARD "case %f in *.history) grep -qv ^# %p; test $? != 1 || exit 0;; esac; "
 
-/* The command without STANDBY_GUARD. The agent archives a former primary's files in any role, and a change of role is
+/* The command without those guards. The agent archives a former primary's files in any role, and a change of role is
  * no change of the command. */
 const char *archive_command_unguarded(const char *setting);
 

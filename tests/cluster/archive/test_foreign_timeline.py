@@ -115,6 +115,21 @@ def test_running_standby_behind_the_fork(make_cluster):
     assert recovered_rows(cluster, "latest", restore, fetch) == {"before", "after", "later"}
 
 
+def test_a_standby_archives_no_placeholder(make_cluster):
+    """It streams one if it starts after a promotion. Its archiver may overtake the agent, which is frozen here."""
+    cluster, primary = start(make_cluster, size=2, ttl=20, mode="always")
+    standby, = cluster.standbys()
+    files = {2: "# reserved by pgquorum: this timeline belongs to another promotion or was never created\n",
+             9: "1\t0/1000000\tno recovery target specified\n"}
+    with processes.thawing(standby.freeze_agent()):
+        for timeline, content in files.items():
+            Path(standby.data, "pg_wal", name(timeline)).write_text(content)
+            Path(standby.data, "pg_wal", "archive_status", f"{name(timeline)}.ready").touch()
+        write(primary, "wakes the archiver")
+        wait_archived(standby, name(9))
+    assert [text(cluster.archive, timeline) for timeline in files] == [None, files[9]]
+
+
 @pytest.mark.parametrize("trouble", ["sleep 1", "exit 1", "sleep 1000"], ids=["slow", "fails", "hangs"])
 def test_promotion_with_a_bad_archive(make_cluster, trouble):
     """The former primary has written past the switch point, and is rewound."""

@@ -15,6 +15,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 
 enum { FAILURE_EVERY_MS = 5000,
        FAILURE_QUERY_MS = 3000,
@@ -55,15 +56,17 @@ bool archive_add_standby_guard(json_t *parameters)
 {
     static const char path[] = "pg_wal/000000000000000000000000.00000000.backup"; /* the longest */
     const char *command = archive_command_unguarded(member_text(parameters, "archive_command"));
+    bool always = strcasecmp(member_text(parameters, "archive_mode"), "always") == 0;
+    const char *guards = always ? STANDBY_GUARD PLACEHOLDER_GUARD : STANDBY_GUARD;
     buf_auto guarded = {.max = 1 << 16};
 
-    buf_printf(&guarded, STANDBY_GUARD);
+    archive_command_expand(guards, path, path + strlen("pg_wal/"), NULL, &guarded);
     archive_command_expand(command, path, path + strlen("pg_wal/"), NULL, &guarded);
     /* An empty command keeps the WAL, and the guard alone would discard it. */
     if (command[0] == '\0' || guarded.len > EXPANDED_MAX)
         return true;
     buf_clear(&guarded);
-    buf_printf(&guarded, STANDBY_GUARD "%s", command);
+    buf_printf(&guarded, "%s%s", guards, command);
     return !guarded.failed &&
            json_object_set_new(parameters, "archive_command", json_string_nocheck(buf_cstr(&guarded))) == 0;
 }

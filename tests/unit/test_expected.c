@@ -195,6 +195,18 @@ static void test_a_standby_that_was_away_stalls_no_commit(void **state)
     assert_false(expected_after(EXPECTED_QUIET_MS));
 }
 
+static void test_a_wait_ends_for_good_when_commits_go_on_alone(void **state)
+{
+    (void)state;
+    recover_with_n2_listed();
+    s.v.sync.names_empty = true; /* its agent has stopped, and is back within EXPECTED_QUIET_MS */
+    (void)expected_after(1000);
+    set_sender("catchup", "async");
+    (void)expected_after(1000);
+    s.pg.run = PG_RUN_NONE;
+    assert_false(expected_after(1000));
+}
+
 static void test_a_broken_connection_is_awaited(void **state)
 {
     (void)state;
@@ -327,6 +339,7 @@ int main(void)
         cmocka_unit_test_setup(test_it_waits_for_a_standby_that_replays, crashed_primary),
         cmocka_unit_test_setup(test_it_does_not_wait_for_a_standby_that_stalls_or_stops, crashed_primary),
         cmocka_unit_test_setup(test_a_standby_that_was_away_stalls_no_commit, crashed_primary),
+        cmocka_unit_test_setup(test_a_wait_ends_for_good_when_commits_go_on_alone, crashed_primary),
         cmocka_unit_test_setup(test_a_broken_connection_is_awaited, crashed_primary),
         cmocka_unit_test(test_an_awaited_standby_does_not_pause_for_long),
         cmocka_unit_test_setup(test_a_restarted_agent_gets_time_to_report, crashed_primary),

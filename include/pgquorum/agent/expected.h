@@ -7,6 +7,7 @@
  *   SYNCHRONOUS - its connection breaks -------------------------------> RECONNECTING
  *   FOLLOWING, RECONNECTING - it streams, and its agent offers it -----> SYNCHRONOUS
  *   FOLLOWING, RECONNECTING - it stalls, or the wait ends -------------> OUTSIDE
+ *   FOLLOWING, RECONNECTING - commits go on alone ---------------------> OUTSIDE
  *
  * A standby is expected in those last two phases, while nothing says that it stays away. A RECONNECTING one must remain
  * usable. A FOLLOWING one need not: it may restart, or withhold itself until it is compared (fork_gate.h), and after a

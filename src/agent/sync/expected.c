@@ -100,7 +100,7 @@ static struct expected_standby advance_open(struct expected_standby s, const str
 
     if (streaming != NULL && !agent_restarts(p) && p->sync_usable)
         return sender_is_awaited(streaming) ? (struct expected_standby){p->id, .phase = EXPECTED_SYNCHRONOUS} : outside;
-    if (s.phase == EXPECTED_OUTSIDE)
+    if (s.phase == EXPECTED_OUTSIDE || v->sync.names_empty)
         return outside;
     if (agent_restarts(p))
         s.phase = EXPECTED_FOLLOWING;

@@ -184,6 +184,7 @@ class Writers:
         self.watch, self.threads = Watch(), []
 
     def __enter__(self):
+        assert not any(thread.is_alive() for thread in self.threads), "two threads would share each session"
         self.stopping.clear()
         self.watch = Watch(self.sessions)
         self.threads = [threading.Thread(target=self._run, args=pair, name=f"c{number}", daemon=True)

@@ -79,7 +79,7 @@ def test_a_trial_changes_nothing_for_the_original(make_cluster, spare):
         consumer.start()
 
         first, second = spare(original), spare(original)
-        with first.machine.watch(IPV4) as taken, Writers([dsn], table, limit=60) as writers, writers.undisturbed():
+        with first.machine.watch(IPV4) as taken, Writers([dsn], table, limit=60).undisturbed() as writers:
             second.join(first.complete("init", "--ignore-callers", "--from-backup", original.repository)["token"])
             first.cluster.settle().sql("CREATE TABLE only_in_the_copy AS SELECT pg_switch_wal() AS lsn")
             first.cluster.cli("restore", "allow-jobs", "--force", limit=300)

@@ -128,6 +128,11 @@ def test_ancestors_after_reinit_and_old_placeholders(make_cluster):
     assert not leader.rest("/state")[1].get("skipped_timelines")
     # What release 0.1.0 left on a standby: a placeholder that the archive refuses, which blocks the archiver.
     node.kill_agent()
+    unguarded = leader.value("show archive_command")
+    with open(Path(node.data, "postgresql.conf"), "a", encoding="utf-8") as file:
+        file.write(f"archive_command = '{unguarded}'\n")
+    node.sql("select pg_reload_conf()")
+    wait_for(lambda: node.value("show archive_command") == unguarded, "that release's command")
     Path(node.data, "pg_wal", name(2)).write_text(PLACEHOLDER, encoding="ascii")
     run(["touch", f"{node.data}/pg_wal/archive_status/{name(2)}.ready"])
     write(leader, "blocked")

@@ -157,7 +157,10 @@ def wait_lag_known(primary, megabytes=JOB_MEGABYTES / 2, limit=60):
 SECOND_COPY = """
 select current_setting('synchronous_standby_names') <> '' and %(position)s <= greatest(
     (select max(flush_lsn) from pg_stat_replication where application_name = any(%(members)s)),
-    (select max(restart_lsn) from pg_replication_slots where slot_name = any(%(members)s)))
+    (select max(restart_lsn) from pg_replication_slots where slot_name = any(%(members)s))),
+    format('at %%s: %%s with synchronous_standby_names %%L and the senders %%s', now(), %(position)s,
+           current_setting('synchronous_standby_names'),
+           array(select (application_name, sync_state, flush_lsn) from pg_stat_replication))
 """
 
 
@@ -187,7 +190,9 @@ class SteadyWriters(Writers):
             self.positions.append((op.ended, session.position))
             with contextlib.suppress(psycopg2.Error), session as cursor:
                 cursor.execute(SECOND_COPY, {"position": session.position, "members": self.members})
-                if not cursor.fetchone()[0]:
+                confirmed, seen = cursor.fetchone()
+                if not confirmed:
+                    op.error = seen
                     self.on_one_disk.append(op)
         return op
 

@@ -211,6 +211,7 @@ class Trial:
             self.result["errors"] += wrong[:3]
         self.result.update(acknowledged=acknowledged, lost=len(lost), first_lost=lost[:10],
                            one_disk=len(self.steady.on_one_disk), canceled=self.application.canceled())
+        self.result["remarks"] += [f"on one disk: {op}" for op in self.steady.on_one_disk[:1]]
 
     def count_failed_orders(self, primary):
         if not self.event.work:

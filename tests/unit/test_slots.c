@@ -1778,6 +1778,10 @@ static void test_members_when_idle(void **state)
     r->primary.flush_lsn = r->pg.replayed_lsn;
     plan(r);
     assert_int_equal(r->plan.steps_nr, 0); /* nobody knows what n2 needs */
+    r->view.reserve_released = true;
+    plan(r);
+    assert_true(find_step(r, SLOT_ADVANCE, "n2")->lsn == 1000 * MB);
+    r->view.reserve_released = false;
     strcpy(r->primary.name, "n2");
     plan(r);
     assert_true(find_step(r, SLOT_ADVANCE, "n2")->lsn == 1000 * MB);

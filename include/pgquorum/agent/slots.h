@@ -43,6 +43,7 @@ struct slots_view {
     bool sync_off;             /* a standby: the user has turned sync_replication_slots off */
     bool upgraded;             /* state_holder_upgraded() */
     bool protect_disk;         /* member_slots_protect_disk */
+    bool reserve_released;     /* the disks are full, and a standby needs the room of its old WAL to replay */
     bool keeps_automatic;      /* the holder: slots_automatic is on, and its consumers wait for the standbys */
     bool adds_automatic;       /* ... and it may declare one more slot */
     bool creates_once;         /* the holder: no member would recreate a declared logical slot (slots_declared.h) */

@@ -999,6 +999,7 @@ bool agent_run_slots(struct agent *a)
                               .logical = v->pg->wal_logical,
                               .upgraded = state_holder_upgraded(s),
                               .protect_disk = a->dynconf.member_slots_protect_disk,
+                              .reserve_released = a->status.reserve.phase != RESERVE_KEPT,
                               .wal_disk = a->status.volumes[VOLUME_WAL],
                               .ignore = a->dynconf.ignore_slots,
                               .elsewhere = a->dynconf.slots_elsewhere,

@@ -73,7 +73,8 @@ def test_one_table_fills_all_disks(make_cluster):
     cluster = shop_cluster(make_cluster, 3)
     first = cluster.nodes[0]
     # This standby falls behind by more than its reserve, so it must also give up its old WAL.
-    cluster.cli("edit-config", "-p", "wal_keep_size=128MB", "--force")  # as on a disk of 1 GB or more
+    # As on a larger disk. Only a restartpoint frees that WAL, so none may have used up the checkpoint below.
+    cluster.cli("edit-config", "-p", "wal_keep_size=128MB", "-p", "max_wal_size=1GB", "--force")
     Path(cluster.nodes[2].disk, "other").write_bytes(bytes(70 << 20))
     query(first.dsn(dbname="shop"), "insert into log select repeat('x', 4000) from generate_series(1, 14000)",
           "checkpoint")
@@ -88,8 +89,10 @@ def test_one_table_fills_all_disks(make_cluster):
         primary = cluster.wait_primary()
         assert_kept_out(primary)
         seen_everywhere(first, "applications_kept_out", "wrong", primary)
-        cluster.cli("psql", "-d", "shop", "-c", "drop table log", "-c", "checkpoint")
-        gone_everywhere(first, "disk_full")  # until then, the primary may hand over to a standby that has measured room
+        # While its disk counts as full, the primary may hand over to a standby that has measured room.
+        drop = ("psql", "-d", "shop", "-c", "drop table if exists log", "-c", "checkpoint")
+        wait_for(lambda: cluster.cli(*drop, check=False).returncode == 0, "a primary that drops the table")
+        gone_everywhere(first, "disk_full")
         cluster.settle()
     primary, absent = cluster.primary(), cluster.standbys()[0]
     assert absent.stop() == 0

@@ -222,9 +222,9 @@ static void promote_signal(struct pg *pg, op_next next)
     op_until(pg, promoted, PROMOTE_POLL_MS, next);
 }
 
-/* S336. The new timeline begins before a record that was received only in part, but a walsender may have passed that part
- * on. After its next reload, PostgreSQL would take that standby's position for one on the new timeline, and no commit
- * below it would wait. So such a walsender is ended first, as is one whose next message may be under way. */
+/* S336. The new timeline begins before a record that was received only in part, but a walsender may have passed that
+ * part on. After its next reload, PostgreSQL would take that standby's position for one on the new timeline, and no
+ * commit below it would wait. So such a walsender is ended first, as is one whose next message may be under way. */
 static void end_senders_past_fork(struct pg *pg)
 {
     const struct pg_facts *facts = &pg->facts;

@@ -1778,10 +1778,6 @@ static void test_members_when_idle(void **state)
     r->primary.flush_lsn = r->pg.replayed_lsn;
     plan(r);
     assert_int_equal(r->plan.steps_nr, 0); /* nobody knows what n2 needs */
-    r->view.reserve_released = true;
-    plan(r);
-    assert_true(find_step(r, SLOT_ADVANCE, "n2")->lsn == 1000 * MB);
-    r->view.reserve_released = false;
     strcpy(r->primary.name, "n2");
     plan(r);
     assert_true(find_step(r, SLOT_ADVANCE, "n2")->lsn == 1000 * MB);
@@ -1789,6 +1785,26 @@ static void test_members_when_idle(void **state)
     r->theirs[0] = (struct slot_status){.name = "n2", .restart_lsn = 996 * MB};
     plan(r);
     assert_true(find_step(r, SLOT_ADVANCE, "n2")->lsn == 996 * MB);
+    free(r);
+}
+
+static void test_a_released_reserve_frees_only_the_wal_of_the_primarys_slot(void **state)
+{
+    struct rig *r = rig(false);
+
+    (void)state;
+    have(r, "n2")->restart_lsn = 960 * MB;
+    r->view.wanted_nr = 1;
+    r->view.reserve_released = true;
+    r->primary.flush_lsn = r->pg.replayed_lsn + MB;
+    plan(r);
+    assert_int_equal(r->plan.steps_nr, 0); /* n2 may be down, and need its WAL */
+    strcpy(r->primary.name, "n2");
+    plan(r);
+    assert_true(find_step(r, SLOT_ADVANCE, "n2")->lsn == 1000 * MB);
+    r->view.primary = NULL;
+    plan(r);
+    assert_int_equal(r->plan.steps_nr, 0);
     free(r);
 }
 
@@ -1906,6 +1922,7 @@ int main(void)
         cmocka_unit_test(test_switchover_waits_for_a_copy_that_is_new),
         cmocka_unit_test(test_permanent_member_slot),
         cmocka_unit_test(test_members_when_idle),
+        cmocka_unit_test(test_a_released_reserve_frees_only_the_wal_of_the_primarys_slot),
         cmocka_unit_test(test_ignored),
         cmocka_unit_test(test_former_primary_ahead),
         cmocka_unit_test(test_budget),

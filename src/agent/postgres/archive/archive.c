@@ -52,21 +52,27 @@ bool archive_has_ended(const struct pg *pg)
     return pg->archiving == NULL && !is_configured(pg->dynamic) && !is_configured(pg->config->postgresql.settings);
 }
 
-bool archive_add_standby_guard(json_t *parameters)
+static bool fits_behind(const char *guards, const char *command)
 {
     static const char path[] = "pg_wal/000000000000000000000000.00000000.backup"; /* the longest */
+    buf_auto expanded = {.max = 1 << 16};
+
+    archive_command_expand(guards, path, path + strlen("pg_wal/"), NULL, &expanded);
+    archive_command_expand(command, path, path + strlen("pg_wal/"), NULL, &expanded);
+    return expanded.len <= EXPANDED_MAX;
+}
+
+bool archive_add_standby_guard(json_t *parameters)
+{
     const char *command = archive_command_unguarded(member_text(parameters, "archive_command"));
-    bool always = strcasecmp(member_text(parameters, "archive_mode"), "always") == 0;
-    const char *guards = always ? STANDBY_GUARD PLACEHOLDER_GUARD : STANDBY_GUARD;
+    bool skips_placeholders = strcasecmp(member_text(parameters, "archive_mode"), "always") == 0 &&
+                              fits_behind(STANDBY_GUARD PLACEHOLDER_GUARD, command);
     buf_auto guarded = {.max = 1 << 16};
 
-    archive_command_expand(guards, path, path + strlen("pg_wal/"), NULL, &guarded);
-    archive_command_expand(command, path, path + strlen("pg_wal/"), NULL, &guarded);
     /* An empty command keeps the WAL, and the guard alone would discard it. */
-    if (command[0] == '\0' || guarded.len > EXPANDED_MAX)
+    if (command[0] == '\0' || !fits_behind(STANDBY_GUARD, command))
         return true;
-    buf_clear(&guarded);
-    buf_printf(&guarded, "%s%s", guards, command);
+    buf_printf(&guarded, STANDBY_GUARD "%s%s", skips_placeholders ? PLACEHOLDER_GUARD : "", command);
     return !guarded.failed &&
            json_object_set_new(parameters, "archive_command", json_string_nocheck(buf_cstr(&guarded))) == 0;
 }

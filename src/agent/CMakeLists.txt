@@ -305,6 +305,7 @@ add_library(agent STATIC
   postgres/archive/archiver.c
   postgres/archive/backlog.c
   postgres/wal/fill_pace.c
+  postgres/wal/past_fork.c
   postgres/wal/segment_end.c
   postgres/wal/wal_retry.c
   postgres/io/kept_file.c

@@ -50,6 +50,7 @@
 #include "agent/postgres/status/streaming_error.h"
 #include "agent/postgres/status/subscriptions.h"
 #include "agent/postgres/status/unopened.h"
+#include "agent/postgres/wal/past_fork.h"
 #include "agent/postgres/wal/segment_end.h"
 #include "agent/postgres/wal/short_timelines.h"
 #include "agent/postgres/wal/summarizer.h"
@@ -232,6 +233,7 @@ struct pg {
     struct refused_segment refused;
     struct wal_retry wal_retry;
     struct segment_end segment_end;
+    struct past_fork past_fork;
     struct summarizer summarizer;
     struct short_timelines short_timelines;
     struct history_files history_files;

@@ -21,21 +21,18 @@
 #include "agent/postgres/status/advance.h"
 #include "agent/postgres/status/startup.h"
 #include "agent/postgres/wal/timelines.h"
-#include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/log.h"
 
 #include <assert.h>
 #include <signal.h>
-#include <sys/param.h>
 
 enum { PROMOTE_POLL_MS = 4,
        REPLAY_POLL_MS = 10,
        SLOTS_MS = 300,
        SESSIONS_MS = 2000,
        PRE_PROMOTE_MS = 600 * 1000 };
-enum { MESSAGE_BYTES = 128 << 10 }; /* the most WAL that a walsender sends at once */
 
 struct promote {
     struct buf drop_slots; /* the statement */
@@ -222,25 +219,6 @@ static void promote_signal(struct pg *pg, op_next next)
     op_until(pg, promoted, PROMOTE_POLL_MS, next);
 }
 
-/* S336. The new timeline begins before a record that was received only in part, but a walsender may have passed that
- * part on. After its next reload, PostgreSQL would take that standby's position for one on the new timeline, and no
- * commit below it would wait. So such a walsender is ended first, as is one whose next message may be under way. */
-static void end_senders_past_fork(struct pg *pg)
-{
-    const struct pg_facts *facts = &pg->facts;
-    uint64_t fork_lsn = facts->replayed_lsn;
-
-    assert(!facts->recovery);
-    if (facts->received_lsn <= fork_lsn)
-        return;
-    EACH_OF(facts->senders, facts->senders_nr, sender) {
-        if (MAX(sender->sent_lsn + MESSAGE_BYTES, sender->flush_lsn) > fork_lsn &&
-            process_signal_child(pg->process.pid, sender->pid, SIGTERM))
-            log_info(pg->cfg.log, "%s must connect again: it may have received WAL behind the new timeline's start",
-                     sender->application_name);
-    }
-}
-
 /* The new timeline's ID must be the reserved one, or one that PostgreSQL found free above it. Another server may have
  * used a lower one (S8). */
 static void promoted_number(struct pg *pg)
@@ -263,7 +241,6 @@ static void promote_done(struct pg *pg, int err)
         data_set_signals(pg, false, pg->facts.recovery_signal);
         log_info(pg->cfg.log, "promoted: timeline %u, %u ms after the request", pg->facts.timeline,
                  (unsigned)(pg_now_ms(pg) - pg->op.began_ms));
-        end_senders_past_fork(pg);
         promoted_number(pg);
         startup_end_command(pg, "checkpointer");
     }

@@ -1012,6 +1012,8 @@ bool agent_run_slots(struct agent *a)
     unsigned peers_nr;
     char self[NAME_LEN], last[NAME_LEN], upstream_slot[NAME_LEN];
 
+    if (v->pg->order == PG_ORDER_CLONE || v->pg->order == PG_ORDER_REWIND) /* either removes the copies */
+        a->slots.automatic_restart_ms = 0;
     slot_name(v->name, self);
     peers_nr = dcs_peers(a->cfg.dcs, peers, MEMBERS_MAX);
     primary = hear_primary(a, peers, peers_nr);

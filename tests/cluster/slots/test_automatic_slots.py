@@ -177,6 +177,34 @@ def test_a_later_slot_waits_and_its_loss_is_loud(make_cluster, major):
     gone_everywhere(new, "slot_lost")
 
 
+@pytest.mark.test_build
+def test_a_recreated_standby_restarts_for_its_copy_without_the_wait(make_cluster):
+    """The slot has passed the end of the base backup, so the first start cannot copy it."""
+    cluster, primary = publisher(make_cluster, 15)
+    create(primary)
+    protected(cluster, "cdc")
+    standby = cluster.standbys()[0]
+
+    def advance():
+        primary.sql("insert into orders values (txid_current())")
+        primary.sql("checkpoint")
+        primary.sql("select pg_replication_slot_advance('cdc', pg_current_wal_flush_lsn())")
+        return primary.value("select restart_lsn - '0/0' from pg_replication_slots where slot_name = 'cdc'")
+
+    with standby.held_at("start.before_start") as point:
+        cluster.cli("reinit", standby.name, "--force")
+        point.reached()
+        backup_end = primary.value("select pg_switch_wal() - '0/0'")
+        wait_for(lambda: advance() > backup_end, "the slot to pass the base backup")
+    wait_for(lambda: "cdc is not copied yet" in standby.log(), "the start without a copy")
+
+    def outcome():
+        advance()
+        return "copied" if "cdc" in slots(standby) else condition(primary, standby, "cdc")
+
+    assert wait_for(lambda: {outcome()} & {"copied", "restart_deferred"}, "the copy or its deferral") == {"copied"}
+
+
 def test_a_failover_slot_is_synchronized_by_postgresql(make_cluster):
     cluster, primary = publisher(make_cluster, 18)
     with Writers([cluster.multi_dsn()], "orders", interval=0.1, stays=False) as writers:

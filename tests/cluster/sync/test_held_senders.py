@@ -174,7 +174,8 @@ def test_a_backlog_is_sent_while_newer_wal_waits(make_cluster):
         wait_for(lambda: primary.value(SENDER) is None, "the consumer to leave")
         primary.sql("insert into orders values (1)")
         primary.sql("select pg_switch_wal()")  # the standby's position is then at a page's border, as during a job
-        replayed = "select replay_lsn = pg_current_wal_flush_lsn() from pg_stat_replication"
+        # Replay skips the rest of the segment, so it can get there before the standby has received that.
+        replayed = "select least(flush_lsn, replay_lsn) = pg_current_wal_flush_lsn() from pg_stat_replication"
         wait_for(lambda: primary.value(replayed), "the standby's replay")
         with stalled(primary, standby):
             write_locally(primary, 2)

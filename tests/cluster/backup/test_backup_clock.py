@@ -22,6 +22,11 @@ def scheduled(node):
     return [row for row in node.rest("/procedures")[1]["procedures"] if row["author"] == "schedule"]
 
 
+def scheduled_backups(node):
+    """Their states. A scrub falls due after a leap too, and may come first."""
+    return [row["state"] for row in scheduled(node) if row["kind"] == "backup"]
+
+
 @pytest.mark.parametrize("kind", ["directory", "s3"])
 def test_a_leap_and_a_backup_from_the_future(make_cluster, kind):
     cluster = init_cluster(make_cluster, 1)
@@ -51,7 +56,7 @@ def test_a_leap_and_a_backup_from_the_future(make_cluster, kind):
     gone_everywhere(node, "backup_in_future")
     insert(cluster, 2)
     backup(cluster, "setup", "--incremental-every=1s")
-    wait_for(lambda: any(row["state"] == "succeeded" for row in scheduled(node)), "a scheduled backup", 60)
+    wait_for(lambda: "succeeded" in scheduled_backups(node), "a scheduled backup", 60)
     backup(cluster, "setup", "--incremental-every=0")
     assert_restorable(make_cluster, cluster, repository, *options, "--stanza", words[-1])
 
@@ -87,7 +92,7 @@ def test_one_boot_in_the_future_costs_no_backup_and_needs_no_command(make_cluste
     before = labels(cluster)
 
     def taken(count):
-        wait_for(lambda: [row["state"] for row in scheduled(node)] == ["succeeded"] * count, "a scheduled backup")
+        wait_for(lambda: scheduled_backups(node) == ["succeeded"] * count, "a scheduled backup")
         assert labels(cluster)[:len(before)] == before
         return labels(cluster)[-1][-1]
 

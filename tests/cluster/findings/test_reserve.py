@@ -79,7 +79,8 @@ def test_one_table_fills_all_disks(make_cluster):
     query(first.dsn(dbname="shop"), "insert into log select repeat('x', 4000) from generate_series(1, 14000)",
           "checkpoint")
     with logging_application(cluster, 500, 0.01) as (orders, errors):
-        wait_for(lambda: len(errors) >= 20, "full disks")
+        # If the primary's disk is the last to fill, its commits wait for a standby instead of failing.
+        wait_for(lambda: len(errors) >= 20 or ("commits_wait", "wrong", None) in in_api(first), "full disks")
         for node in cluster.nodes:
             seen_everywhere(first, "disk_full", "wrong", node)
         assert "pgquorum failover" not in cluster.cli("explain", check=False).stdout

@@ -433,6 +433,9 @@ static void test_a_turn_needs_another_synchronous_standby(void **state)
     other->in_sync = true;
     assert_int_equal(automatic_turn(&v, 100000), SLOT_TURN);
     assert_int_equal(automatic_turn(&v, 100001), SLOT_DEFERRED);
+    v.asked.restart = true; /* as for the restart that has begun those ten minutes */
+    assert_int_equal(automatic_turn(&v, v.now_ms), SLOT_TURN);
+    v.asked.restart = false;
     r.dynconf.sync_strict = true;
     r.dynconf.sync_node_count = 2;
     assert_int_equal(automatic_turn(&v, 0), SLOT_NO_SPARE);

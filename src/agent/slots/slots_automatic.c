@@ -195,5 +195,7 @@ enum slot_condition automatic_turn(const struct ha_view *v, uint64_t last_ms)
 
     if (count_confirming(v) < needed)
         return SLOT_NO_SPARE;
+    if (v->asked.restart) /* it will bring the copy, so nothing is deferred */
+        return SLOT_TURN;
     return last_ms != 0 && v->now_ms < last_ms + AUTOMATIC_RESTART_MS ? SLOT_DEFERRED : SLOT_TURN;
 }

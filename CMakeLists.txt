@@ -1,5 +1,5 @@
 cmake_minimum_required(VERSION 3.25...4.4) # the oldest is that of Debian 12, on which the packages are built
-project(pgquorum VERSION 0.9.0 LANGUAGES C)
+project(pgquorum VERSION 0.10.0 LANGUAGES C)
 
 option(PGQUORUM_WERROR "Make warnings errors, as scripts/build does" OFF)
 option(PGQUORUM_SANITIZE "Build with ASan and UBSan" OFF)

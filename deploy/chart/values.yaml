@@ -3,7 +3,7 @@
 # The image that you have built from deploy/Containerfile (docs/deploy.md); default localhost/pgquorum:latest.
 # Either a string, or a map with any of these keys. With a registry or repository, the default tag is the chart's
 # appVersion. A map replaces a release's string as a whole, also with --reuse-values.
-#   image: {registry: example.com, repository: pgquorum, tag: "0.9.0", digest: "sha256:...", pullPolicy: Always}
+#   image: {registry: example.com, repository: pgquorum, tag: "0.10.0", digest: "sha256:...", pullPolicy: Always}
 image:
 imagePullPolicy: IfNotPresent
 imagePullSecrets: []

@@ -39,7 +39,7 @@ static const struct {
     {"patroni_is_paused", "gauge", "0", "0"},
     {"patroni_postgres_state", "gauge", "5", "5"},
     {"patroni_failover_priority", "gauge", "1", "1"},
-    {"pgquorum_version", "gauge", "000900", "000900"},
+    {"pgquorum_version", "gauge", "001000", "001000"},
     {"pgquorum_lease_left_seconds", "gauge", "2.900", "0.000"},
     {"pgquorum_wal_gone", "gauge", "0", "1"},
     {"pgquorum_config_refused", "gauge", "0", "0"},

@@ -19,6 +19,7 @@
 #include "pgquorum/config/default_mode.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/config/dynconf_copy.h"
+#include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/raft/dcs.h"
 #include "pgquorum/raft/released.h"
 #include "pgquorum/raft/state_config.h"
@@ -32,12 +33,7 @@ enum { KNOWN_EVERY_MS = 1000 }; /* the list of members in the data directory is 
 
 static bool setting_is_on(const struct agent *a, const char *key)
 {
-    const json_t *local = json_object_get(a->config->postgresql.settings, key);
-    bool value = false;
-
-    if (local == NULL)
-        local = json_object_get(a->dynconf.postgresql, key);
-    return local != NULL && value_parse_bool(local, &value) && value;
+    return postgresql_flag(a->config->postgresql.settings, a->dynconf.postgresql, key);
 }
 
 void agent_use_settings(struct agent *a)

@@ -126,8 +126,8 @@ const json_t *cluster_member(const struct cluster *c, const char *name); /* NULL
 const json_t *cluster_leader(const struct cluster *c);                   /* NULL none */
 const char *cluster_unreachable_site(const struct cluster *c);           /* NULL none */
 bool cluster_paused(const struct cluster *c);
-/* A number of the dynamic configuration, `fallback` when it is not set. */
-int64_t cluster_setting(const struct cluster *c, const char *key, int64_t fallback);
+/* A number of the dynamic configuration, or its default. */
+int64_t cluster_setting(const struct cluster *c, const char *key);
 bool member_is_leader(const json_t *member);
 bool member_in_standby_site(const json_t *cluster, const json_t *member); /* `cluster` is the answer of /cluster */
 bool member_tag(const json_t *member, const char *tag);

@@ -7,6 +7,7 @@ target_sources(core PRIVATE
   default_mode.c
   dynconf.c
   dynconf_copy.c
+  dynconf_entries.c
   dynconf_stored.c
   key_error.c
   nesting.c

@@ -203,15 +203,15 @@ static const struct config_key keys[] = {
     {"postgresql.parameters_replica", KEY_MAP, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
     {"postgresql.parameters_standby_leader", KEY_MAP, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
     {"postgresql.pg_hba", KEY_LINES, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
-    {"postgresql.pg_hba_primary", KEY_LINES, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
-    {"postgresql.pg_hba_replica", KEY_LINES, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
-    {"postgresql.pg_hba_standby_leader", KEY_LINES, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
+    {"postgresql.pg_hba_primary", KEY_LINES, KEY_COPIED | KEY_LENIENT, NONE, 0, 0, 0, NULL, NULL},
+    {"postgresql.pg_hba_replica", KEY_LINES, KEY_COPIED | KEY_LENIENT, NONE, 0, 0, 0, NULL, NULL},
+    {"postgresql.pg_hba_standby_leader", KEY_LINES, KEY_COPIED | KEY_LENIENT, NONE, 0, 0, 0, NULL, NULL},
     {"postgresql.pg_ident", KEY_LINES, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
-    {"postgresql.pg_ident_primary", KEY_LINES, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
-    {"postgresql.pg_ident_replica", KEY_LINES, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
-    {"postgresql.pg_ident_standby_leader", KEY_LINES, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
+    {"postgresql.pg_ident_primary", KEY_LINES, KEY_COPIED | KEY_LENIENT, NONE, 0, 0, 0, NULL, NULL},
+    {"postgresql.pg_ident_replica", KEY_LINES, KEY_COPIED | KEY_LENIENT, NONE, 0, 0, 0, NULL, NULL},
+    {"postgresql.pg_ident_standby_leader", KEY_LINES, KEY_COPIED | KEY_LENIENT, NONE, 0, 0, 0, NULL, NULL},
     {"postgresql.recovery_conf", KEY_MAP, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
-    {"postgresql.pg_ctl_timeout", KEY_SECONDS, KEY_COPIED, NONE, 60, 0, 1000000, NULL, NULL},
+    {"postgresql.pg_ctl_timeout", KEY_SECONDS, KEY_COPIED, NONE, 60, 0, SECONDS_MAX, NULL, NULL},
     {"postgresql.callbacks", KEY_SECTION, KEY_OPEN | KEY_NOT_IN_TRIAL, NONE, 0, 0, 0, NULL, NULL},
     {"postgresql.callbacks.on_reload", KEY_TEXT, 0, NONE, 0, 0, 0, NULL, NULL},
     {"postgresql.callbacks.on_restart", KEY_TEXT, 0, NONE, 0, 0, 0, NULL, NULL},
@@ -221,10 +221,10 @@ static const struct config_key keys[] = {
     {"postgresql.pre_promote", KEY_TEXT, KEY_NOT_IN_TRIAL, NONE, 0, 0, 0, NULL, NULL},
     {"postgresql.before_stop", KEY_TEXT, KEY_NOT_IN_TRIAL, NONE, 0, 0, 0, NULL, NULL},
     {"postgresql.standby_feedback", KEY_BOOL, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
-    {"postgresql.background_workers", KEY_BOOL, KEY_DYNAMIC | KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
-    {"postgresql.use_slots", KEY_BOOL, KEY_DYNAMIC | KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
+    {"postgresql.background_workers", KEY_BOOL, KEY_DYNAMIC | KEY_COPIED, NONE, 1, 0, 0, NULL, NULL},
+    {"postgresql.use_slots", KEY_BOOL, KEY_DYNAMIC | KEY_COPIED, NONE, 1, 0, 0, NULL, NULL},
     {"postgresql.use_pg_rewind", KEY_BOOL, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
-    {"postgresql.rewind", KEY_LIST, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
+    {"postgresql.rewind", KEY_OPTIONS, KEY_COPIED | KEY_LENIENT, NONE, 0, 0, 0, NULL, NULL},
     {"postgresql.remove_data_directory_on_rewind_failure", KEY_BOOL, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
     {"postgresql.remove_data_directory_on_diverged_timelines", KEY_BOOL, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
     {"postgresql.create_replica_methods", KEY_TEXTS, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
@@ -295,13 +295,26 @@ static const struct config_key keys[] = {
     {"bootstrap.dcs.notify", KEY_ANY, KEY_NOT_RESTORED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.certificate", KEY_ANY, KEY_NOT_RESTORED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.lasting_certificates", KEY_BOOL, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(lasting_certificates), 0, 0, 0, NULL, NULL},
-    {"bootstrap.dcs.backup", KEY_SECTION, KEY_OPEN | KEY_NOT_IN_TRIAL, NONE, 0, 0, 0, NULL, NULL}, /* backup_settings.c has all its keys */
+    {"bootstrap.dcs.backup", KEY_SECTION, KEY_NOT_IN_TRIAL, NONE, 0, 0, 0, NULL, NULL}, /* backup_settings.c checks the values */
     {"bootstrap.dcs.backup.repository", KEY_ANY, KEY_NOT_RESTORED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.backup.secret", KEY_ANY, KEY_NOT_RESTORED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.backup.cipher_secret", KEY_ANY, KEY_NOT_RESTORED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.backup.authority", KEY_ANY, KEY_NOT_RESTORED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.backup.blocks", KEY_ANY, KEY_NOT_RESTORED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.backup.give_up_wal", KEY_ANY, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.backup.repository_id", KEY_ANY, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.backup.stanza", KEY_ANY, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.backup.start_time", KEY_ANY, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.backup.s3_endpoint", KEY_ANY, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.backup.s3_region", KEY_ANY, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.backup.s3_ca_file", KEY_ANY, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.backup.s3_uri_style", KEY_ANY, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.backup.keep", KEY_ANY, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.backup.full_every", KEY_ANY, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.backup.incremental_every", KEY_ANY, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.backup.verify_every", KEY_ANY, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.backup.check_every", KEY_ANY, 0, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.backup.processes", KEY_ANY, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.virtual_ip", KEY_SECTION, KEY_EXCLUSIVE, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.virtual_ip.address", KEY_TEXT, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.virtual_ip.sites", KEY_MAP, 0, NONE, 0, 0, 0, NULL, NULL},
@@ -310,9 +323,20 @@ static const struct config_key keys[] = {
     {"bootstrap.dcs.slots_strict", KEY_BOOL, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(slots_strict), 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.slots_automatic", KEY_BOOL, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(slots_automatic), 1, 0, 0, NULL, NULL},
     {"bootstrap.dcs.slots", KEY_MAP, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.slots.NAME.type", KEY_CHOICE, KEY_OF_ENTRY, NONE, 0, 0, 0, "physical|logical", NULL},
+    {"bootstrap.dcs.slots.NAME.database", KEY_TEXT, KEY_OF_ENTRY, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.slots.NAME.plugin", KEY_TEXT, KEY_OF_ENTRY, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.slots.NAME.keep_max", KEY_SIZE, KEY_OF_ENTRY, NONE, 10737418240, 0, INT64_MAX, NULL, NULL},
+    {"bootstrap.dcs.slots.NAME.keep_max_action", KEY_CHOICE, KEY_OF_ENTRY, NONE, 0, 0, 0, "warn|drop", NULL},
+    {"bootstrap.dcs.slots.NAME.alarm_after", KEY_SECONDS, KEY_OF_ENTRY, NONE, 180, 0, INT32_MAX, NULL, NULL},
+    {"bootstrap.dcs.slots.NAME.cluster_type", KEY_CHOICE, KEY_OF_ENTRY, NONE, 0, 0, 0, "primary|standby", NULL},
     {"bootstrap.dcs.permanent_slots", KEY_MAP, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.permanent_replication_slots", KEY_MAP, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.ignore_slots", KEY_LIST, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.ignore_slots[].name", KEY_TEXT, KEY_OF_ENTRY, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.ignore_slots[].type", KEY_CHOICE, KEY_OF_ENTRY, NONE, 0, 0, 0, "physical|logical", NULL},
+    {"bootstrap.dcs.ignore_slots[].database", KEY_TEXT, KEY_OF_ENTRY, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.ignore_slots[].plugin", KEY_TEXT, KEY_OF_ENTRY, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.standby_cluster", KEY_SECTION, KEY_NOT_RESTORED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.standby_cluster.host", KEY_TEXT, 0, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.standby_cluster.port", KEY_SCALAR, 0, NONE, 0, 0, 0, NULL, NULL},
@@ -374,7 +398,7 @@ const char *config_key_elsewhere(const char *path)
     size_t top_len = strcspn(path, ".") + 1, found_nr = 0, same_top_nr = 0;
 
     for (size_t i = 0; i < KEYS_NR; i++) {
-        if (strcmp(keys[i].path + section_len(keys[i].path), leaf) != 0)
+        if ((keys[i].flags & KEY_OF_ENTRY) != 0 || strcmp(keys[i].path + section_len(keys[i].path), leaf) != 0)
             continue;
         found = keys[i].path;
         found_nr++;
@@ -570,7 +594,7 @@ static bool valid_value(const struct config_key *key, const json_t *value, int64
         if (word_text(value) == NULL)
             return false;
         *ret = find_word(key->words, word_text(value), &word, &len);
-        return *ret >= 0;
+        return *ret >= 0 && ((key->flags & KEY_OF_ENTRY) == 0 || strncmp(word, word_text(value), len) == 0);
     case KEY_BOOL:
         if (!value_parse_bool(value, &yes))
             return false;
@@ -675,6 +699,15 @@ bool config_key_valid(const struct config_key *key, const json_t *value)
     int64_t number;
 
     return valid_value(key, value, &number);
+}
+
+bool config_key_number(const struct config_key *key, const json_t *value, int64_t *ret)
+{
+    assert(key != NULL && (key->flags & KEY_IN_DYNCONF) == 0);
+    if (value != NULL && valid_value(key, value, ret))
+        return true;
+    *ret = key->dflt;
+    return value == NULL;
 }
 
 int config_key_store(const struct config_key *key, json_t *value, struct config *config)

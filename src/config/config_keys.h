@@ -42,6 +42,9 @@ enum {
     /* A boolean or number of the dynamic configuration. `at` is an offset in struct dynconf, which holds seconds as
      * milliseconds (uint32_t). `words` is the key's former name, which counts only if the key itself is absent. */
     KEY_IN_DYNCONF = 1 << 10,
+    KEY_OF_ENTRY = 1 << 11, /* in each entry of `slots` or `ignore_slots` (dynconf_entries.h); its words are exact */
+    /* Below `postgresql`. A stored value of another type stays in use, since earlier releases have used a part of it. */
+    KEY_LENIENT = 1 << 12,
     /* A reload applies every key without one of these two. */
     KEY_RESTART = 1 << 14,   /* a reload keeps the running value, and names the key */
     KEY_NO_RELOAD = 1 << 15, /* a reload that would change it is refused as a whole */
@@ -85,6 +88,9 @@ const char *config_key_elsewhere(const char *path);
 void config_key_expected(const struct config_key *key, struct buf *out);
 /* Is a value (not null) of the key's type and within its bounds? */
 bool config_key_valid(const struct config_key *key, const json_t *value);
+/* The number, boolean or index of a choice. `ret` gets the default if `value` is NULL, or invalid; only the latter
+ * returns false. Not for keys with KEY_IN_DYNCONF, which dynconf.c reads. */
+bool config_key_number(const struct config_key *key, const json_t *value, int64_t *ret);
 /* Store a valid value when the key has a place. 0 or ERR_NOMEM. */
 int config_key_store(const struct config_key *key, json_t *value, struct config *config);
 /* Put all defaults in place of zeroes; 0 or ERR_NOMEM. */

@@ -3,6 +3,7 @@
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/config/dynconf.h"
+#include "pgquorum/config/dynconf_value.h"
 
 #include <strings.h>
 
@@ -37,14 +38,9 @@ bool mode_overrides_names(const json_t *document, const json_t *local)
 
 const char *dormant_setting(const json_t *document, const json_t *local)
 {
-    bool strict = false;
-    int64_t count = 1;
-
-    (void)value_parse_bool(json_given(document, "synchronous_mode_strict"), &strict);
-    (void)value_parse_int(json_given(document, "synchronous_node_count"), NULL, &count);
-    if (strict)
+    if (dynconf_flag(document, "synchronous_mode_strict"))
         return "synchronous_mode_strict would begin to block commits whenever no standby streams";
-    if (count > 1)
+    if (dynconf_number(document, "synchronous_node_count") > 1)
         return "synchronous_node_count would begin to make commits wait for several standbys";
     if (strcasecmp(parameter(document, local, "synchronous_commit"), "remote_apply") == 0)
         return WAKES_REMOTE_APPLY;

@@ -11,6 +11,8 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/limits.h"
 #include "pgquorum/config/cluster_vip.h"
+#include "pgquorum/config/dynconf_entries.h"
+#include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/config/key_error.h"
 #include "pgquorum/config/nesting.h"
 
@@ -21,29 +23,6 @@
 #include <string.h>
 #include <strings.h>
 #include <time.h>
-
-/* Keys below `postgresql` whose type is checked. A stored document must stay valid, so this list and its bounds are
- * fixed. */
-static const struct config_key postgresql_keys[] = {
-    {.path = "parameters", .type = KEY_MAP},
-    {.path = "recovery_conf", .type = KEY_MAP},
-    {.path = "callbacks", .type = KEY_MAP},
-    {.path = "pg_hba", .type = KEY_LINES},
-    {.path = "pg_ident", .type = KEY_LINES},
-    {.path = "basebackup", .type = KEY_OPTIONS},
-    {.path = "create_replica_methods", .type = KEY_TEXTS},
-    {.path = "create_replica_method", .type = KEY_TEXTS},
-    {.path = "agent_rules", .type = KEY_BOOL},
-    {.path = "background_workers", .type = KEY_BOOL},
-    {.path = "standby_feedback", .type = KEY_BOOL},
-    {.path = "use_slots", .type = KEY_BOOL},
-    {.path = "use_pg_rewind", .type = KEY_BOOL},
-    {.path = "remove_data_directory_on_rewind_failure", .type = KEY_BOOL},
-    {.path = "remove_data_directory_on_diverged_timelines", .type = KEY_BOOL},
-    {.path = "pg_ctl_timeout", .type = KEY_SECONDS, .max = SECONDS_MAX},
-    {.path = "pre_promote", .type = KEY_TEXT},
-    {.path = "before_stop", .type = KEY_TEXT},
-};
 
 static void warn_value(struct buf *warnings, const char *key, int64_t value, int64_t used,
                        const char *why)
@@ -56,7 +35,7 @@ static void field_store(struct dynconf *d, const struct config_key *field, int64
 {
     char *at;
 
-    if (field->at == KEY_NOWHERE) /* it is only checked, and read from the document */
+    if (field->at == KEY_NOWHERE) /* it is read with dynconf_number() */
         return;
     at = (char *)d + field->at;
     switch (field->type) {
@@ -102,26 +81,26 @@ bool dynconf_rounds_ttl(const struct dynconf *d)
     return d->ttl_problem != NULL && dynconf_given_fraction_ms(d->document) > 1000;
 }
 
-static int field_parse(struct dynconf *d, const struct config_key *field, struct buf *warnings,
-                       struct key_error *error)
+/* `ret` gets the default if the value is missing or invalid. */
+static int field_read(const json_t *document, const struct config_key *field, int64_t *ret, struct buf *warnings,
+                      struct key_error *error)
 {
     const char *key = field->path + strlen(DCS_PREFIX);
-    const json_t *value = json_given(d->document, key);
-    int64_t number = field->dflt;
+    const json_t *value = json_given(document, key);
+    int64_t number;
     bool yes;
 
+    *ret = field->dflt;
     if (value == NULL && field->words != NULL) {
         key = field->words;
-        value = json_given(d->document, key);
+        value = json_given(document, key);
     }
-    if (value == NULL) {
-        field_store(d, field, field->dflt);
+    if (value == NULL)
         return 0;
-    }
     if (field->type == KEY_BOOL) {
         if (!value_parse_bool(value, &yes))
             return field_expected(field, key, error);
-        field_store(d, field, yes);
+        *ret = yes;
         return 0;
     }
     if (!value_parse_int(value,
@@ -132,25 +111,87 @@ static int field_parse(struct dynconf *d, const struct config_key *field, struct
         number > field->max)
         return field_expected(field, key, error);
     if (number < field->min) {
-        if (strcmp(key, "ttl") != 0 || dynconf_given_fraction_ms(d->document) == 0) /* else settle_ttl() decides */
+        if (strcmp(key, "ttl") != 0 || dynconf_given_fraction_ms(document) == 0) /* else settle_ttl() decides */
             warn_value(warnings, key, number, field->min, "below the minimum");
         number = field->min;
     }
-    field_store(d, field, number);
+    *ret = number;
     return 0;
 }
 
-static int parse_sync_mode(struct dynconf *d, struct key_error *error)
+static int field_parse(struct dynconf *d, const struct config_key *field, struct buf *warnings,
+                       struct key_error *error)
 {
-    const json_t *value = json_given(d->document, "synchronous_mode");
-    bool quorum = value == NULL || (json_is_string(value) && strcasecmp(json_string_value(value), "quorum") == 0);
+    int64_t number;
+    int rv = field_read(d->document, field, &number, warnings, error);
+
+    field_store(d, field, number);
+    return rv;
+}
+
+static const struct config_key *known_key(const char *prefix, const char *name)
+{
+    char path[2 * NAME_LEN];
+    const struct config_key *key;
+
+    snprintf(path, sizeof(path), "%s%s", prefix, name);
+    key = config_key_find(path);
+    assert(key != NULL);
+    return key;
+}
+
+int64_t dynconf_number(const json_t *document, const char *name)
+{
+    const struct config_key *field = known_key(DCS_PREFIX, name);
+    struct key_error error;
+    int64_t number;
+
+    assert((field->flags & KEY_IN_DYNCONF) != 0);
+    (void)field_read(document, field, &number, NULL, &error);
+    return number;
+}
+
+bool dynconf_flag(const json_t *document, const char *name)
+{
+    return dynconf_number(document, name) != 0;
+}
+
+int64_t postgresql_number(const json_t *local, const json_t *dynamic, const char *name)
+{
+    const json_t *section = json_given(local, name) != NULL ? local : dynamic;
+    int64_t number;
+
+    (void)config_key_number(known_key("postgresql.", name), json_given(section, name), &number);
+    return number;
+}
+
+bool postgresql_flag(const json_t *local, const json_t *dynamic, const char *name)
+{
+    return postgresql_number(local, dynamic, name) != 0;
+}
+
+/* `ret` gets the default if the value is missing or invalid. */
+static int read_sync_mode(const json_t *document, enum sync_mode *ret, struct key_error *error)
+{
+    const json_t *value = json_given(document, "synchronous_mode");
     bool on = false;
 
-    if (!quorum && !value_parse_bool(value, &on))
+    *ret = SYNC_QUORUM;
+    if (value == NULL || (json_is_string(value) && strcasecmp(json_string_value(value), "quorum") == 0))
+        return 0;
+    if (!value_parse_bool(value, &on))
         return key_expected(error, NULL, "synchronous_mode", "on, off or quorum");
-    d->sync_mode = quorum ? SYNC_QUORUM : on ? SYNC_ON
-                                             : SYNC_OFF;
+    *ret = on ? SYNC_ON : SYNC_OFF;
     return 0;
+}
+
+enum sync_mode dynconf_sync_mode(const json_t *document)
+{
+    struct key_error error;
+    enum sync_mode mode;
+
+    (void)read_sync_mode(document, &mode, &error);
+    return mode;
 }
 
 const char *const site_mode_names[] = {"labels", "standby", "synchronous"};
@@ -212,29 +253,6 @@ static json_t *slot_normal(const json_t *value)
     return NULL;
 }
 
-static bool slot_budget_parse(const json_t *slot, int64_t *ret_max, bool *ret_drop)
-{
-    const json_t *max = json_given(slot, "keep_max");
-    const char *action = json_string_value(json_given(slot, "keep_max_action"));
-
-    *ret_max = (int64_t)10 << 30;
-    *ret_drop = action != NULL && strcmp(action, "drop") == 0;
-    return (max == NULL || (value_parse_int(max, "B", ret_max) && *ret_max >= 0)) &&
-           (json_given(slot, "keep_max_action") == NULL || *ret_drop ||
-            (action != NULL && strcmp(action, "warn") == 0));
-}
-
-void dynconf_slot_budget(const json_t *slot, uint64_t *ret_max, bool *ret_drop)
-{
-    int64_t max;
-
-    if (!slot_budget_parse(slot, &max, ret_drop)) { /* never dropped for what is not understood */
-        max = (int64_t)10 << 30;
-        *ret_drop = false;
-    }
-    *ret_max = (uint64_t)max;
-}
-
 /* `cluster_type` says in which kind of cluster, both unless it is set. In a standby cluster nobody moves logical ones. */
 static bool slot_kept(const struct dynconf *d, const json_t *slot)
 {
@@ -245,8 +263,6 @@ static bool slot_kept(const struct dynconf *d, const json_t *slot)
     return (only == NULL || strcmp(only, "primary") != 0) &&
            strcmp(json_string_value(json_given(slot, "type")), "physical") == 0;
 }
-
-static const char *const slots_keys[] = {"permanent_replication_slots", "permanent_slots", "slots"};
 
 static bool slot_is_stored(const json_t *before, const char *key, const char *name, const json_t *value)
 {
@@ -264,7 +280,7 @@ bool dynconf_expand_new_slots(const json_t *before, json_t *after)
 {
     bool expanded = false;
 
-    for (size_t i = 0; i < 3; i++) {
+    for (size_t i = 0; i < SLOTS_KEYS; i++) {
         json_t *slots = json_object_get(after, slots_keys[i]);
 
         for (void *at = json_object_iter(slots); at != NULL; at = json_object_iter_next(slots, at)) {
@@ -279,7 +295,7 @@ bool dynconf_expand_new_slots(const json_t *before, json_t *after)
 
 bool dynconf_new_slots_valid(const json_t *before, const json_t *after, char *errmsg)
 {
-    for (size_t i = 0; i < 3; i++) {
+    for (size_t i = 0; i < SLOTS_KEYS; i++) {
         EACH_PAIR(json_object_get(after, slots_keys[i]), name, value) {
             json_auto_t *slot = slot_name_valid(name) ? slot_normal(value) : NULL;
 
@@ -305,7 +321,7 @@ static int parse_slots(struct dynconf *d, struct buf *warnings, struct key_error
     const char *key = NULL, *name;
     json_t *slot;
 
-    for (size_t i = 0; i < 3 && json_object_size(value) == 0; i++) {
+    for (size_t i = 0; i < SLOTS_KEYS && json_object_size(value) == 0; i++) {
         key = slots_keys[i];
         value = json_given(d->document, key);
         if (value != NULL && !json_is_object(value))
@@ -324,14 +340,6 @@ static int parse_slots(struct dynconf *d, struct buf *warnings, struct key_error
         name = json_object_iter_key(at);
         slot = slot_name_valid(name) ? slot_normal(json_object_iter_value(at)) : NULL;
         if (slot != NULL) {
-            int64_t max;
-            bool drop;
-
-            if (!slot_budget_parse(slot, &max, &drop) && warnings != NULL)
-                buf_printf(warnings,
-                           "%s.%s: keep_max is a size such as 10GB (0: no limit), keep_max_action warn or drop; the "
-                           "defaults apply\n",
-                           key, name);
             if (json_object_set_new(slot_kept(d, slot) ? d->slots : d->slots_elsewhere, name, slot) != 0)
                 return ERR_NOMEM;
         } else if (warnings != NULL) {
@@ -397,9 +405,20 @@ static int parse_standby_cluster(struct dynconf *d, struct key_error *error)
     return 0;
 }
 
-static int parse_postgresql(struct dynconf *d, struct buf *warnings, struct key_error *error)
+/* The name of a key directly below `postgresql` that has an effect in the dynamic configuration; else NULL. */
+static const char *postgresql_name(const struct config_key *key)
+{
+    static const char section[] = "postgresql.";
+
+    if (strncmp(key->path, section, strlen(section)) != 0 || (key->flags & KEY_LOCAL) != 0)
+        return NULL;
+    return strchr(key->path + strlen(section), '.') == NULL ? key->path + strlen(section) : NULL;
+}
+
+static int check_postgresql_key(const json_t *section, const struct config_key *key, struct key_error *error)
 {
     static const char *const expected[] = {
+        [KEY_SECTION] = "a map",
         [KEY_MAP] = "a map",
         [KEY_LINES] = "a list of lines",
         [KEY_TEXTS] = "a list of names",
@@ -408,6 +427,31 @@ static int parse_postgresql(struct dynconf *d, struct buf *warnings, struct key_
         [KEY_SECONDS] = "seconds",
         [KEY_TEXT] = "text",
     };
+    const char *name = postgresql_name(key);
+    const json_t *value = name != NULL ? json_given(section, name) : NULL;
+
+    if (value == NULL || config_key_valid(key, value))
+        return 0;
+    return key_expected(error, "postgresql", name, "%s", expected[key->type]);
+}
+
+bool dynconf_new_lists_valid(const json_t *before, const json_t *after, char *errmsg)
+{
+    const json_t *stored = json_object_get(before, "postgresql"), *section = json_object_get(after, "postgresql");
+    const struct config_key *key;
+    struct key_error error;
+
+    for (size_t i = 0; (key = config_key_at(i)) != NULL; i++) {
+        if ((key->flags & KEY_LENIENT) == 0 || check_postgresql_key(section, key, &error) == 0)
+            continue;
+        if (!json_equal(json_object_get(stored, postgresql_name(key)), json_object_get(section, postgresql_name(key))))
+            return errmsg_fail(false, errmsg, "%s", error.message);
+    }
+    return true;
+}
+
+static int parse_postgresql(struct dynconf *d, struct buf *warnings, struct key_error *error)
+{
     const json_t *value = json_given(d->document, "postgresql");
     const struct config_key *key;
 
@@ -416,13 +460,11 @@ static int parse_postgresql(struct dynconf *d, struct buf *warnings, struct key_
         return ERR_NOMEM;
     if (!json_is_object(d->postgresql))
         return key_expected(error, NULL, "postgresql", "a map");
-    for (key = postgresql_keys; key < postgresql_keys + sizeof(postgresql_keys) / sizeof(*key); key++) {
-        value = json_given(d->postgresql, key->path);
-        if (value != NULL && !config_key_valid(key, value))
-            return key_expected(error, "postgresql", key->path, "%s", expected[key->type]);
+    for (size_t i = 0; (key = config_key_at(i)) != NULL; i++) {
+        if ((key->flags & KEY_LENIENT) == 0 && check_postgresql_key(d->postgresql, key, error) != 0)
+            return ERR_INVALID;
     }
-    d->use_slots = true;
-    value_parse_bool(json_given(d->postgresql, "use_slots"), &d->use_slots);
+    d->use_slots = postgresql_flag(NULL, d->postgresql, "use_slots");
     for (size_t i = 0; (key = config_key_at(i)) != NULL; i++) {
         if ((key->flags & KEY_LOCAL) != 0 && json_object_del(d->postgresql, key->path + strlen("postgresql.")) == 0 &&
             warnings != NULL)
@@ -479,7 +521,7 @@ static int parse_document(json_t *document, struct dynconf *ret, struct buf *war
             rv = field_parse(&d, config_key_at(i), warnings, error);
     }
     if (rv == 0)
-        rv = parse_sync_mode(&d, error);
+        rv = read_sync_mode(document, &d.sync_mode, error);
     if (rv == 0)
         rv = parse_site_mode(&d, error);
     if (rv == 0)
@@ -503,6 +545,8 @@ static int parse_document(json_t *document, struct dynconf *ret, struct buf *war
     if (d.standby_cluster != NULL)
         d.sync_mode = SYNC_OFF; /* nothing is written, so nothing is confirmed */
     settle(&d, warnings);
+    if (warnings != NULL)
+        dynconf_entries_warn(document, warnings);
     assert(d.ttl_ms >= 1000);
     assert(d.postgresql != NULL);
     *ret = d;

@@ -1095,7 +1095,7 @@ static void test_table(void **state)
     for (size_t i = 0; (key = config_key_at(i)) != NULL; i++) {
         assert_ptr_equal(config_key_find(key->path), key);
         assert_true(strlen(key->path) < 64);
-        if (strchr(key->path, '.') != NULL) {
+        if (strchr(key->path, '.') != NULL && (key->flags & KEY_OF_ENTRY) == 0) {
             strcpy(section, key->path);
             *strrchr(section, '.') = 0;
             assert_non_null(config_key_find(section));

@@ -2,6 +2,8 @@
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/limits.h"
+#include "pgquorum/config/dynconf_entries.h"
+#include "pgquorum/config/dynconf_value.h"
 
 #include <setjmp.h>
 #include <stdarg.h>
@@ -124,6 +126,7 @@ static void test_slot_budget(void **state)
         {"{\"type\": \"physical\", \"keep_max\": \"much\", \"keep_max_action\": \"drop\"}", 10240, false, true},
         {"{\"type\": \"physical\", \"keep_max\": -1, \"keep_max_action\": \"drop\"}", 10240, false, true},
         {"{\"type\": \"physical\", \"keep_max_action\": \"delete\"}", 10240, false, true},
+        {"{\"type\": \"physical\", \"keep_max_action\": \"DROP\"}", 10240, false, true},
     };
 
     (void)state;
@@ -139,7 +142,7 @@ static void test_slot_budget(void **state)
         dynconf_slot_budget(json_object_get(d.slots, "a"), &max, &drop);
         assert_true(max == cases[i].max << 20);
         assert_int_equal(drop, cases[i].drop);
-        assert_int_equal(strstr(buf_cstr(&warnings), "slots.a: keep_max") != NULL, cases[i].warned);
+        assert_int_equal(strstr(buf_cstr(&warnings), "slots.a.keep_max") != NULL, cases[i].warned);
         buf_close(&warnings);
         dynconf_close(&d);
     }
@@ -322,6 +325,75 @@ static void test_slots(void **state)
     assert_int_equal(json_array_size(d.ignore_slots), 1);
     assert_int_equal(json_object_size(json_object_get(d.document, "slots")),
                      6); /* stored as written */
+    buf_close(&warnings);
+    dynconf_close(&d);
+}
+
+static void test_keys_of_entries(void **state)
+{
+    static const struct {
+        const char *text, *warning;
+        bool refused;
+    } cases[] = {
+        {"{\"slots\": {\"a\": {\"alarm_afer\": \"25h\"}}}",
+         "slots.a.alarm_afer: ignored; unknown key; did you mean alarm_after?\n", true},
+        {"{\"permanent_slots\": {\"a\": {\"databse\": \"d\", \"plugin\": \"p\"}}}",
+         "permanent_slots.a.databse: ignored; unknown key; did you mean database?\n", true},
+        {"{\"slots\": {\"a\": {\"cluster_type\": \"master\"}}}",
+         "slots.a.cluster_type: ignored; expected one of primary, standby\n", true},
+        {"{\"ignore_slots\": [{\"nmae\": \"a\"}]}", "ignore_slots.nmae: ignored; unknown key; did you mean name?\n", true},
+        {"{\"slots\": {\"a\": {\"owner\": \"sales\"}}}", "slots.a.owner: ignored; unknown key\n", false},
+        {"{\"slots\": {\"a\": {\"two\\nlines\": 1}}}", "slots.a.two: ignored; unknown key\n", false},
+        {"{\"slots\": {\"a\": {\"type\": \"logical\", \"database\": \"d\", \"plugin\": \"p\", \"keep_max\": \"1TB\","
+         " \"keep_max_action\": \"drop\", \"alarm_after\": \"60d\", \"cluster_type\": null}, \"b\": null},"
+         " \"ignore_slots\": [{\"name\": \"c\", \"type\": \"logical\", \"database\": \"d\", \"plugin\": \"p\"}]}",
+         "", false},
+    };
+
+    (void)state;
+    for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
+        char errmsg[ERRMSG_LEN];
+        struct dynconf d;
+        struct buf warnings;
+
+        parse(cases[i].text, &d, &warnings);
+        assert_string_equal(buf_cstr(&warnings), cases[i].warning);
+        assert_int_equal(dynconf_new_entries_valid(NULL, d.document, errmsg), !cases[i].refused);
+        assert_true(dynconf_new_entries_valid(d.document, d.document, errmsg));
+        buf_close(&warnings);
+        dynconf_close(&d);
+    }
+}
+
+static void test_single_keys_are_read_by_the_table(void **state)
+{
+    json_auto_t *document = json_pack("{s:s, s:s, s:s, s:s}", "pause", "on", "master_start_timeout", "1min", "ttl",
+                                      "long", "synchronous_mode", "QUORUM");
+    json_auto_t *local = json_pack("{s:s}", "gentle_basebackup", "off");
+
+    (void)state;
+    assert_true(dynconf_flag(document, "pause"));
+    assert_true(dynconf_flag(document, "activity_history"));
+    assert_int_equal(dynconf_number(document, "primary_start_timeout"), 60);
+    assert_int_equal(dynconf_number(document, "ttl"), 3);
+    assert_int_equal(dynconf_sync_mode(document), SYNC_QUORUM);
+    assert_false(postgresql_flag(local, NULL, "gentle_basebackup"));
+    assert_true(postgresql_flag(NULL, NULL, "gentle_basebackup"));
+    assert_int_equal(postgresql_number(local, NULL, "pg_ctl_timeout"), 60);
+}
+
+static void test_a_stored_list_of_the_wrong_form_stays_in_use(void **state)
+{
+    char errmsg[ERRMSG_LEN];
+    struct dynconf d;
+    struct buf warnings;
+
+    (void)state;
+    parse("{\"postgresql\": {\"pg_hba_primary\": [\"local all all peer\", 1]}}", &d, &warnings);
+    assert_non_null(json_object_get(d.postgresql, "pg_hba_primary"));
+    assert_true(dynconf_new_lists_valid(d.document, d.document, errmsg));
+    assert_false(dynconf_new_lists_valid(NULL, d.document, errmsg));
+    assert_string_equal(errmsg, "postgresql.pg_hba_primary: expected a list of lines");
     buf_close(&warnings);
     dynconf_close(&d);
 }
@@ -557,7 +629,10 @@ int main(void)
                                        cmocka_unit_test(test_a_stored_empty_slot_entry),
                                        cmocka_unit_test(test_slot_budget),
                                        cmocka_unit_test(test_slots_by_cluster),
-                                       cmocka_unit_test(test_slot_count_is_bounded),
+                                       cmocka_unit_test(test_keys_of_entries),
+        cmocka_unit_test(test_single_keys_are_read_by_the_table),
+        cmocka_unit_test(test_a_stored_list_of_the_wrong_form_stays_in_use),
+        cmocka_unit_test(test_slot_count_is_bounded),
                                        cmocka_unit_test(test_too_long),
                                        cmocka_unit_test(test_standby_cluster),
                                        cmocka_unit_test(test_postgresql),

@@ -7,7 +7,6 @@
 
 enum {
     STOPPED_SESSION_MS = 30000, /* after so long a connected consumer is at work, if only on one transaction */
-    STOPPED_ALARM_MS = 180000,  /* the default of a declaration's alarm_after */
 };
 
 /* Starts zeroed. */

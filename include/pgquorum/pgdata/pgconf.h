@@ -15,7 +15,6 @@
 const json_t *pgconf_setting(const json_t *local, const json_t *dynamic, const char *key);
 /* Same, as a text (strings only) or a boolean (default def). */
 const char *pgconf_setting_text(const json_t *local, const json_t *dynamic, const char *key);
-bool pgconf_setting_bool(const json_t *local, const json_t *dynamic, const char *key, bool def);
 
 /* A minor update has brought this parameter, and consumers need it from the first start after that update. So it may be
  * configured in advance, and is left out for a server that lacks it. */

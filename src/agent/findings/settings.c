@@ -8,6 +8,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/config/default_mode.h"
 #include "pgquorum/config/dynconf.h"
+#include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/config/managed.h"
 #include "pgquorum/pgdata/pgconf.h"
 
@@ -42,7 +43,7 @@ void judge_settings(struct judgement *j, const struct judge_input *in)
         FINDING_ADD(j, slow_failover, NULL, v->dynconf->ttl_ms / 1000);
     if (v->dynconf->standby_cluster == NULL)
         judge_mode(j, in);
-    if (!pgconf_setting_bool(NULL, v->dynconf->postgresql, "background_workers", true))
+    if (!postgresql_flag(NULL, v->dynconf->postgresql, "background_workers"))
         FINDING_ADD(j, background_jobs_off, NULL);
 }
 

@@ -14,6 +14,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/config/dynconf_entries.h"
 #include "pgquorum/pgdata/pgconf.h"
 #include "pgquorum/pgdata/pgparse.h"
 
@@ -114,15 +115,14 @@ void judge_own_stalled_consumers(struct judgement *j, const struct judge_input *
     finding->grace_ms = f->laggard.streams ? GRACE_MOMENT_MS : AWAITED_MS + GRACE_MOMENT_MS;
 }
 
-/* 0: never. A value that is no duration counts as none. */
+/* 0: never. */
 static uint64_t alarm_after_ms(const struct dynconf *d, const struct pg_slot *slot)
 {
-    const json_t *given = json_given(json_object_get(d->slots, slot->name), "alarm_after");
-    int64_t ms;
+    uint64_t ms;
 
-    if (given != NULL && value_parse_ms(given, &ms) && ms >= 0)
-        return (uint64_t)ms;
-    return slot_ignored(d->ignore_slots, slot) ? 0 : STOPPED_ALARM_MS;
+    if (dynconf_slot_alarm_after(json_object_get(d->slots, slot->name), &ms))
+        return ms;
+    return slot_ignored(d->ignore_slots, slot) ? 0 : ms;
 }
 
 void judge_own_stopped_consumers(struct judgement *j, const struct judge_input *in)

@@ -7,6 +7,7 @@
 #include "pgquorum/base/err.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/config/dynconf.h"
+#include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/pgdata/pgconf.h"
 #include "pgquorum/pgdata/pgparse.h"
 
@@ -117,12 +118,7 @@ json_t *pg_archiving(const struct pg *pg, const json_t *dynamic_config)
 
 uint64_t pg_ctl_timeout_ms(const struct pg *pg)
 {
-    const json_t *value = pg_setting(pg, "pg_ctl_timeout");
-    int64_t seconds;
-
-    if (value == NULL || !value_parse_int(value, "s", &seconds) || seconds < 0)
-        seconds = 60;
-    return (uint64_t)seconds * 1000;
+    return (uint64_t)postgresql_number(pg->config->postgresql.settings, pg->dynamic, "pg_ctl_timeout") * 1000;
 }
 
 const json_t *settings_access_list(const struct pg *pg, const char *setting, const char *role)

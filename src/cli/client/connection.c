@@ -278,7 +278,7 @@ static void write_servers_as_options(struct buf *out, const json_t *servers)
 static void write_libpq(struct buf *out, const struct cluster *c, const struct connection *how, const json_t *servers,
                         const char *dbname)
 {
-    int64_t silence_s = cluster_setting(c, "ttl", 0) - 1;
+    int64_t silence_s = cluster_setting(c, "ttl") - 1;
     bool as_options = how->driver == FOR_FRAMEWORK && json_array_size(servers) > 1;
 
     write_url(out, how, as_options ? NULL : servers, dbname);

@@ -6,6 +6,7 @@
 #include "os/clock.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/config/dynconf.h"
+#include "pgquorum/config/dynconf_value.h"
 
 #include <string.h>
 #include <strings.h>
@@ -626,11 +627,9 @@ bool cluster_paused(const struct cluster *c)
     return json_is_true(json_object_get(c->document, "pause"));
 }
 
-int64_t cluster_setting(const struct cluster *c, const char *key, int64_t fallback)
+int64_t cluster_setting(const struct cluster *c, const char *key)
 {
-    int64_t number;
-
-    return value_parse_int(json_object_get(json_object_get(c->state, "config"), key), "s", &number) ? number : fallback;
+    return dynconf_number(json_object_get(c->state, "config"), key);
 }
 
 bool member_is_leader(const json_t *member)

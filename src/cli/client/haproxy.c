@@ -36,7 +36,6 @@ enum {
     CONNECT_MS = 250, /* also the interval of the checks, and of the attempts of a connection that waits */
     ANSWER_MS = 500,
     START_MS = 1000, /* HAProxy takes every server for up until its first check has ended */
-    TTL_DEFAULT_S = 3,
     TTL_MIN_S = 2,
     WAIT_TTLS = 10,
     KEEPALIVE_PROBES = 3,
@@ -298,7 +297,7 @@ static void write_question(struct buf *out, const struct servers *servers, const
 
 int haproxy_print(const struct cli *cli, const struct cluster *c)
 {
-    int64_t given_s = cluster_setting(c, "ttl", TTL_DEFAULT_S);
+    int64_t given_s = cluster_setting(c, "ttl");
     int ttl_s = given_s > TTL_MIN_S ? (int)given_s : TTL_MIN_S;
     struct servers servers = {0};
     buf_auto text = {.max = 1 << 20};

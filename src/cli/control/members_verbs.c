@@ -33,7 +33,7 @@ static int reload_member(const struct cli *cli, const struct cluster *c, const j
     if (status == 202)
         cli_say(cli,
                 "Reload request received for member %s and will be processed within %d seconds",
-                name, (int)cluster_setting(c, "loop_wait", 1));
+                name, (int)cluster_setting(c, "loop_wait"));
     else if (status == 200)
         cli_say(cli, "No changes to apply on member %s", name);
     else

@@ -23,7 +23,7 @@ static bool member_settled(const struct cli *cli, const json_t *member, bool pau
 static void pause_wait(const struct cli *cli, const struct cluster *c, bool pause)
 {
     /* A busy member may miss several of our short requests. */
-    int64_t seconds = cluster_setting(c, "loop_wait", 1) + 1 + CLI_PATIENT_MS / 1000;
+    int64_t seconds = cluster_setting(c, "loop_wait") + 1 + CLI_PATIENT_MS / 1000;
     struct wait wait = wait_begin(cli, NULL, (uint64_t)seconds * 1000, PAUSE_POLL_MS);
     json_auto_t *left = json_copy((json_t *)(uintptr_t)cluster_members(c));
     char names[MEMBERS_MAX * (NAME_LEN + 2)];

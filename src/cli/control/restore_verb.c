@@ -21,6 +21,7 @@
 #include "pgquorum/base/lsn.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/pgdata/pgconf.h"
 #include "restart_sequence.h"
 
@@ -748,7 +749,7 @@ static int configure_workers(struct restore *r)
 static int allow_jobs(struct restore *r)
 {
     const json_t *postgresql = json_object_get(json_object_get(r->cluster.state, "config"), "postgresql");
-    bool configured = pgconf_setting_bool(NULL, postgresql, "background_workers", true);
+    bool configured = postgresql_flag(NULL, postgresql, "background_workers");
     json_auto_t *members = json_array();
 
     if (configured && count(r, awaits_workers) == 0) {

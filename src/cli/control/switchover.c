@@ -208,7 +208,7 @@ static char *order_body(const struct order *o)
 /* The server waits for the outcome this long at most, and a little more. */
 static unsigned order_timeout_ms(const struct cluster *c)
 {
-    int64_t loop_wait = cluster_setting(c, "loop_wait", 1);
+    int64_t loop_wait = cluster_setting(c, "loop_wait");
 
     return (unsigned)(2 * (loop_wait > 10 && loop_wait < 3600 ? loop_wait : 10) + 10) * 1000;
 }

@@ -11,7 +11,9 @@
 #include "os/clock.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text_code.h"
+#include "pgquorum/config/default_mode.h"
 #include "pgquorum/config/dynconf.h"
+#include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/join/authority.h"
 #include "pgquorum/raft/votes.h"
 
@@ -115,17 +117,17 @@ static bool is_settled(const struct setup *setup, const struct standing *standin
 /* In synchronous mode, a standby outside the set would not be promoted. */
 static bool awaits_synchronous_set(const struct setup *setup, const struct standing *standing, const json_t *state)
 {
-    const json_t *config = json_object_get(state, "config"), *mode = json_given(config, "synchronous_mode");
-    bool on = false;
+    const json_t *config = json_object_get(state, "config");
+    enum sync_mode mode = dynconf_sync_mode(config);
 
     if (setup->witness || setup->cli->config->tags.nosync || setup->cli->config->tags.nofailover ||
-        standing->standby_cluster || standing->in_standby_site || member_flag(config, "pause"))
+        standing->standby_cluster || standing->in_standby_site || dynconf_flag(config, "pause"))
         return false;
-    if (mode == NULL && !member_flag(json_object_get(state, "cluster"), "safe_defaults"))
+    if (!mode_is_named(config) && !member_flag(json_object_get(state, "cluster"), "safe_defaults"))
         return false;
-    if (mode == NULL || member_is(config, "synchronous_mode", "quorum"))
+    if (mode == SYNC_QUORUM)
         return !is_synchronous(standing->own);
-    return value_parse_bool(mode, &on) && on && standing->synchronous == 0;
+    return mode == SYNC_ON && standing->synchronous == 0;
 }
 
 static void report(struct setup *setup, const struct standing *standing, const json_t *cluster)

@@ -3,6 +3,7 @@
 #include "pgdata/wal/wal_end.h"
 #include "cli/container/container.h"
 #include "os/fs.h"
+#include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/raft/peer.h"
 #include "pgquorum/raft/state_config.h"
 #include "pgquorum/base/scoped.h"
@@ -327,7 +328,7 @@ static int look_at_self(struct recover *r)
 static bool is_paused(const struct state *s)
 {
     json_t *config = state_config_in_use(s);
-    bool paused = json_is_true(json_object_get(config, "pause"));
+    bool paused = dynconf_flag(config, "pause");
 
     json_decref(config);
     return paused;

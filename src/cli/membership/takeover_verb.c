@@ -17,6 +17,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/timestamp.h"
+#include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/raft/recovery.h"
 #include "pgquorum/raft/state.h"
 
@@ -206,7 +207,7 @@ static int say_done(const struct cli *cli, const char *leader, const char *base)
     if (wanted != NULL && strcmp(wanted, leader) != 0)
         return cli_error(cli, "%s is the primary, not %s: use '%s switchover'", leader, wanted, cli->program);
     cli_say(cli, "%s is the primary. Missing members rejoin when they return; see '%s doctor'.", leader, cli->program);
-    if (member_flag(json_object_get(state, "config"), "synchronous_mode_strict"))
+    if (dynconf_flag(json_object_get(state, "config"), "synchronous_mode_strict"))
         cli_say(cli, "With synchronous_mode_strict, commits wait while the required standby is missing.");
     return 0;
 }

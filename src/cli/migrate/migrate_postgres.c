@@ -12,6 +12,7 @@
 #include "pgquorum/config/config.h"
 #include "pgquorum/config/default_mode.h"
 #include "pgquorum/config/dynconf.h"
+#include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/config/member_login.h"
 #include "pgquorum/pgdata/adopted.h"
 #include "pgquorum/pgdata/pgconf.h"
@@ -57,7 +58,7 @@ static void check_logins(struct migration *m, const struct config *config, const
                       login_error(SQL_ERROR(conn)));
     }
     PQfinish(conn);
-    if (!pgconf_setting_bool(pg->settings, m->dynconf.postgresql, "use_pg_rewind", false))
+    if (!postgresql_flag(pg->settings, m->dynconf.postgresql, "use_pg_rewind"))
         return;
     conn = connect_as(config, (struct login){.role = &pg->rewind, .member = member});
     if (PQstatus(conn) != CONNECTION_OK) {

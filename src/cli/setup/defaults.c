@@ -12,6 +12,7 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/config/agent_roles.h"
 #include "pgquorum/config/dynconf.h"
+#include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/join/authority.h"
 #include "pgquorum/pgdata/member_rules.h"
 
@@ -174,7 +175,7 @@ int defaults_warn_of_new_flags(struct setup *s)
     }
     if (ttl != NULL && !json_equal(ttl, json_object_get(first, "ttl")))
         setup_warn(s, NOT_APPLIED "pgquorum edit-config -s ttl=%g", "ttl", json_number_value(ttl));
-    if (cli_flag(s->cli, "strict") && !member_flag(first, "synchronous_mode_strict"))
+    if (cli_flag(s->cli, "strict") && !dynconf_flag(first, "synchronous_mode_strict"))
         setup_warn(s, NOT_APPLIED "pgquorum edit-config -s synchronous_mode_strict=true", "strict");
     warn_of_new_segment_size(s);
     if (!cli_flag(s->cli, "memory") || cli_flag(s->cli, "adopt") || cli_flag(s->cli, "from-backup"))

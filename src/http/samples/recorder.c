@@ -9,6 +9,7 @@
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/utf8.h"
+#include "pgquorum/config/dynconf_value.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -390,9 +391,7 @@ static void note_findings(struct recorder *r, const struct judgement *j, uint64_
 
 static bool is_switched_on(const struct http *h)
 {
-    bool on;
-
-    return !value_parse_bool(json_given(agent_dynconf(h->agent)->document, "activity_history"), &on) || on;
+    return dynconf_flag(agent_dynconf(h->agent)->document, "activity_history");
 }
 
 static void start(struct http *h)

@@ -6,6 +6,7 @@
 
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/pgdata/pgconf.h"
 #include "pgquorum/raft/state.h"
 
@@ -144,7 +145,7 @@ bool member_rules_lock_out(const struct config *config, const struct state *stat
     const struct config_postgresql *p = &config->postgresql;
     const char *database = p->database != NULL ? p->database : "postgres";
     struct login own = {"the agent", database, &p->superuser, p->use_unix_socket ? NULL : ""};
-    bool rewinds = !config->witness && pgconf_setting_bool(p->settings, next, "use_pg_rewind", false);
+    bool rewinds = !config->witness && postgresql_flag(p->settings, next, "use_pg_rewind");
     json_auto_t *hosts = member_rules_hosts(state);
     unsigned databases = 0;
 

@@ -4,6 +4,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/agent_roles.h"
+#include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/pgdata/pgconf.h"
 
 #include <stdio.h>
@@ -85,7 +86,7 @@ json_t *member_rules_expand(const json_t *rules, const json_t *hosts)
 
 bool member_rules_kept(const struct config *config, const json_t *dynamic)
 {
-    return pgconf_setting_bool(config->postgresql.settings, dynamic, "agent_rules", false);
+    return postgresql_flag(config->postgresql.settings, dynamic, "agent_rules");
 }
 
 /* The agent's rules name both roles of each pair that `rotate` alternates. Those for the owner's psql and for
@@ -116,7 +117,7 @@ json_t *member_rules_complete(const struct config *config, const json_t *dynamic
         json_array_append_new(rules, json_sprintf("%s all \"%s\" %s scram-sha-256", remote, rewind->username, members));
     json_array_append_new(rules, json_string(AGENT_RULES_END));
     json_array_extend(rules, (json_t *)list);
-    if (!pgconf_setting_bool(NULL, dynamic, "agent_rules", false)) /* a rotation must admit nobody new */
+    if (!postgresql_flag(NULL, dynamic, "agent_rules")) /* a rotation must admit nobody new */
         return rules;
     json_array_append_new(rules, json_string("local all postgres peer"));
     if (pooled)

@@ -1,4 +1,5 @@
 #include "pgquorum/base/array.h"
+#include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/pgdata/pgconf.h"
 
 #include "module/hold_cancel.h"
@@ -32,14 +33,6 @@ const json_t *pgconf_setting(const json_t *local, const json_t *dynamic, const c
 const char *pgconf_setting_text(const json_t *local, const json_t *dynamic, const char *key)
 {
     return json_string_value(pgconf_setting(local, dynamic, key));
-}
-
-bool pgconf_setting_bool(const json_t *local, const json_t *dynamic, const char *key, bool def)
-{
-    const json_t *value = pgconf_setting(local, dynamic, key);
-    bool parsed;
-
-    return value != NULL && value_parse_bool(value, &parsed) ? parsed : def;
 }
 
 bool pgconf_scalar(const json_t *value, char *ret, size_t len)
@@ -223,7 +216,7 @@ static int put_controlled(const struct pgconf_in *in, json_t *out, struct buf *w
         rv |= put(out, parameter->name, text);
     }
     /* This stops every extension's scheduler, and leaves its library loaded. */
-    if (!pgconf_setting_bool(NULL, in->dynamic, "background_workers", true))
+    if (!postgresql_flag(NULL, in->dynamic, "background_workers"))
         rv |= put(out, "max_worker_processes", "0");
     return rv;
 }
@@ -466,7 +459,7 @@ static bool gives_feedback(const struct pgconf_in *in)
     json_auto_t *recovery = NULL;
     int64_t delay_ms = 0;
 
-    if (!pgconf_setting_bool(in->local, in->dynamic, "standby_feedback", false))
+    if (!postgresql_flag(in->local, in->dynamic, "standby_feedback"))
         return false;
     recovery = pgconf_recovery(in);
     return !value_parse_int(json_object_get(recovery, "recovery_min_apply_delay"), "ms", &delay_ms) || delay_ms == 0;

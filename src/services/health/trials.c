@@ -7,6 +7,7 @@
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/utf8.h"
+#include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/pgdata/pgconf.h"
 #include "trial_attempt.h"
 
@@ -157,8 +158,7 @@ static bool applies(const struct trials *t, const struct trial_row *row, const s
     if (row->against == AGAINST_PRIMARY)
         return agent_self(t->agent)->role == ROLE_PRIMARY;
     if (row->against == AGAINST_REWIND)
-        return pgconf_setting_bool(config->postgresql.settings, agent_dynconf(t->agent)->postgresql, "use_pg_rewind",
-                                   false);
+        return postgresql_flag(config->postgresql.settings, agent_dynconf(t->agent)->postgresql, "use_pg_rewind");
     return row->against != AGAINST_PGBOUNCER ||
            (config->pgbouncer.manage_access && poolers != NULL && report_all_active(poolers) && leader != NULL &&
             leader->status->state == PG_RUNNING && leader->status->task[0] == 0);

@@ -43,3 +43,18 @@ def test_slips_are_refused_and_null_still_removes(make_cluster):
     assert (node.value("show work_mem"), node.value("show temp_buffers")) == ("16MB", "8MB")
     assert give("--apply", "postgresql:\n  parameters: null\n")[0] == 0
     assert "parameters" not in stored()["postgresql"]
+
+
+def test_a_misspelled_key_of_a_slot(make_cluster):
+    """One that is stored already, here from the node's file, blocks nothing."""
+    cluster = make_cluster(size=1, dcs={"slots": {"old": {"type": "physical", "alarm_afer": "1h"}}}).start()
+    node = cluster.settle()
+    said = cluster.cli("validate-config", "--ignore-listen-port").stderr
+    assert "slots.old.alarm_afer" in said and "did you mean alarm_after?" in said
+    assert "slots.old.alarm_afer: ignored" in node.log()
+
+    refused = cluster.cli("edit-config", "--force", "-s", "slots.old.keep_mx=1GB", check=False)
+    assert refused.returncode == 1 and "did you mean keep_max?" in refused.stderr
+    assert node.rest("/config", "PATCH", {"ignore_slots": [{"nmae": "mine"}]})[0] == 400
+    assert "unknown" not in cluster.cli("edit-config", "--force", "-s", "slots.old.alarm_after=25h").stdout
+    assert "slots.old.owner: ignored" in cluster.cli("edit-config", "--force", "-s", "slots.old.owner=sales").stdout

@@ -22,6 +22,7 @@
 #include "dispatch.h"
 #include "os/child.h"
 #include "os/tcp_window.h"
+#include "pgquorum/config/dynconf_value.h"
 
 #include <assert.h>
 #include <errno.h>
@@ -204,7 +205,7 @@ static const char *const basebackup_forbidden[] = {
 
 static bool is_gentle(const struct pg *pg)
 {
-    return pgconf_setting_bool(pg->config->postgresql.settings, pg->dynamic, "gentle_basebackup", true);
+    return postgresql_flag(pg->config->postgresql.settings, pg->dynamic, "gentle_basebackup");
 }
 
 /* The source has the version of our programs. */

@@ -3,6 +3,7 @@
 
 #include "method.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/config/dynconf.h"
 #include "pgquorum/pgdata/pgconf.h"
 #include "pgquorum/base/text.h"
 #include "agent/postgres/conf/connections.h"
@@ -36,7 +37,9 @@ void method_add_section(struct method *m, const json_t *section, const char *con
 
 bool method_flag(const json_t *section, const char *key)
 {
-    return pgconf_setting_bool(section, NULL, key, false);
+    bool on;
+
+    return value_parse_bool(json_given(section, key), &on) && on;
 }
 
 void method_run(struct pg *pg, struct method *m, const char *command, op_next next)

@@ -23,6 +23,7 @@ static const struct cli_option list_options[] = {
 };
 static const struct cli_option init_options[] = {
     {0, "adopt", "DATADIR", "Make this existing PostgreSQL the first member, with its data"},
+    {0, "synchronous-mode", "MODE", "With --adopt: quorum, on or off. Needed if the server has synchronous settings of its own"},
     {0, "from-backup", "REPOSITORY", "Restore the data and the settings from this directory or s3://BUCKET/PATH"},
     {0, "to", "TIME", "With --from-backup: up to this time; default the end of the archive"},
     {0, "backup", "LABEL", "With --from-backup: start from this backup, for example if a newer one is damaged"},

@@ -28,6 +28,7 @@ target_sources(base PRIVATE
   config_vip.c
   config_walk.c
   environment.c
+  host_parameters.c
   managed.c
   member_login.c
   names.c

@@ -5,6 +5,7 @@
 
 #include "loading.h"
 #include "pgquorum/config/config.h"
+#include "pgquorum/config/host_parameters.h"
 #include "pgquorum/config/managed.h"
 
 #include <limits.h>
@@ -112,6 +113,7 @@ json_t *cluster_description(const struct config *config, bool for_witness)
     config_remove_stores(document);
     for (size_t i = 0; i < sizeof(host_keys) / sizeof(host_keys[0]); i++)
         document_put(document, host_keys[i], json_null());
+    json_decref(host_parameters_take(json_object_get(document, "postgresql")));
     if (document == NULL || !for_witness)
         return json_pack("{s:o, s:o*, s:o*}", "config", document, "tls", read_authority(document), "api", api);
     reduced = json_object();

@@ -189,7 +189,7 @@ static void test_agent_values(void **state)
     json_decref(p);
     in.sync_names = "";
     p = pgconf_parameters(&in, NULL);
-    assert_string_equal(value(p, "synchronous_standby_names"), "(none)");
+    assert_string_equal(value(p, "synchronous_standby_names"), "");
     json_decref(p);
     in.logical_slots = true;
     in.awaited_slots = "n2, n3";

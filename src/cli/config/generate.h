@@ -24,5 +24,7 @@ void generate_address(char *ret, size_t len);
 /* Of an existing server's parameters (generate_running.c): pgquorum sets it itself; it belongs in the local file. */
 bool generate_omits(const char *parameter);
 bool generate_keeps_local(const char *parameter);
+/* Moves those that describe this host (host_parameters.h) to `local`. The names are in lower case. */
+void generate_keep_host_parameters(json_t *dynamic, json_t *local);
 
 #endif

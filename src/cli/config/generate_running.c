@@ -5,6 +5,7 @@
 #include "pgdata/wal/archive_command.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/config/host_parameters.h"
 #include "pgquorum/pgdata/timeline_archive.h"
 
 #include <libgen.h>
@@ -34,6 +35,20 @@ bool generate_keeps_local(const char *parameter)
     return text_listed(local_parameters, parameter);
 }
 
+/* The default stays in the dynamic configuration, because a base backup copies the server's original file, which the
+ * generated one includes. */
+void generate_keep_host_parameters(json_t *dynamic, json_t *local)
+{
+    const char *name;
+
+    for (size_t i = 0; (name = host_parameter_at(i)) != NULL; i++) {
+        if (host_parameter_stays(name, json_object_get(dynamic, name))) {
+            json_object_set(local, name, json_object_get(dynamic, name));
+            json_object_set_new(dynamic, name, json_string(host_parameter_default(name)));
+        }
+    }
+}
+
 /* "" when the server has none. */
 static void setting_get(PGconn *conn, const char *name, char *ret, size_t len)
 {
@@ -60,6 +75,7 @@ static void parameters_read(PGconn *conn, json_t *dynamic, json_t *local)
         json_object_set_new(generate_keeps_local(name) ? local : dynamic, name, json_string(value));
     }
     PQclear(result);
+    generate_keep_host_parameters(dynamic, local);
 }
 
 /* If pg_hba.conf or pg_ident.conf is in its usual place, its lines without comments become the list `key`. */

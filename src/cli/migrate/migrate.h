@@ -44,6 +44,8 @@ bool migrate_write(struct migration *m, const char *passfile);
 
 /* The password file that the local standby's WAL receiver uses; "" if there is none or it is unknown. */
 void migrate_passfile(const struct config *config, char ret[CLI_TEXT_LEN]);
+/* Before anything is written: false after an error if the owner has yet to choose a mode. */
+bool migrate_check_mode(struct migration *m);
 /* Tries the agent's logins, and reports what the agent would change in the local server. */
 void migrate_check_postgres(struct migration *m, const struct config *config);
 

@@ -232,18 +232,16 @@ static void check_slots(struct migration *m, const struct config *config, PGconn
     }
 }
 
-/* Says what the primary's agent will decide (agent/safe_defaults.h). A standby has the same settings, as a rule. */
-static void announce_mode(struct migration *m, const struct config *config, PGconn *conn)
+/* Without a named mode, the primary's agent would store `off` for such a cluster (agent/safe_defaults.h). A standby has
+ * the same settings, as a rule. If `conn` is NULL, only the configuration is judged. */
+static bool check_mode(struct migration *m, const struct config *config, PGconn *conn)
 {
-    json_auto_t *facts = query_pairs(m, conn,
-                                     "VALUES ('names', current_setting('synchronous_standby_names')),"
-                                     " ('remote_apply', " SQL_HAS_REMOTE_APPLY "::text)");
+    result_auto *facts = sql_try(conn, SQL_WORDS("SELECT current_setting('synchronous_standby_names'), "
+                                                 SQL_HAS_REMOTE_APPLY));
     json_auto_t *tags = json_array();
     struct server_replication server = {.standby_tags = tags};
     const char *conflict;
 
-    if (mode_is_named(m->dynconf.document))
-        return;
     EACH_ITEM(migration_members(m), member) {
         json_t *own = json_object_get(member, "tags");
 
@@ -251,19 +249,26 @@ static void announce_mode(struct migration *m, const struct config *config, PGco
             json_array_append(tags, own != NULL ? own : json_null());
     }
     if (m->dynconf.standby_cluster == NULL) {
-        server.own_names = member_text(facts, "names")[0] != '\0';
-        server.remote_apply = member_is(facts, "remote_apply", "true");
+        server.own_names = result_text(facts, 0, 0)[0] != '\0';
+        server.remote_apply = result_flag(facts, 0, 1);
     }
     conflict = default_mode_conflict(m->dynconf.document, config->postgresql.settings, server);
-    if (conflict != NULL) {
-        finding_warning(&m->findings,
-                        "pgquorum will store synchronous_mode: off instead of its default, because %s. A failover can "
-                        "lose commits, as it can under Patroni",
-                        conflict);
-    } else {
-        cli_say(m->cli, "Patroni's configuration does not set synchronous_mode. " TEXT_DEFAULT_MODE
-                        "; set that with `patronictl edit-config`, and use --force.");
-    }
+    if (conflict == NULL)
+        return true;
+    return finding_error(&m->findings,
+                         "Patroni's configuration does not set synchronous_mode, and you must choose one, because %s. "
+                         "Run `patronictl edit-config -s synchronous_mode=on`, so that a failover loses no "
+                         "acknowledged commit. With `off` instead, your settings stay as they are, and a failover can "
+                         "lose commits, as it can now. Then repeat this command",
+                         conflict);
+}
+
+bool migrate_check_mode(struct migration *m)
+{
+    const struct config *patroni = m->cli->config;
+    conn_auto *conn = connect_locally(patroni, &patroni->postgresql.superuser);
+
+    return check_mode(m, patroni, conn);
 }
 
 static void check_server(struct migration *m, const struct config *config, PGconn *conn)
@@ -286,7 +291,10 @@ static void check_server(struct migration *m, const struct config *config, PGcon
         finding_error(&m->findings, "this standby does not stream; repair it under Patroni first");
     check_files(m, config, conn, standby);
     check_slots(m, config, conn, standby);
-    announce_mode(m, config, conn);
+    if (check_mode(m, config, conn) && !mode_is_named(m->dynconf.document)) {
+        cli_say(m->cli, "Patroni's configuration does not set synchronous_mode. " TEXT_DEFAULT_MODE
+                        "; set that with `patronictl edit-config`, and use --force.");
+    }
 }
 
 void migrate_check_postgres(struct migration *m, const struct config *config)

@@ -16,6 +16,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#define NOT_THE_OWNER "the checks must run as the owner of postgresql.data_dir, or as root"
+
 enum { DEFAULT_RAFT_PORT = 7008,
        PORT_MAX = 65535 };
 
@@ -85,17 +87,37 @@ static bool write_or_keep(struct migration *m)
     return migrate_write(m, passfile);
 }
 
-/* File permissions and peer authentication are checked as the user that will run the agent. */
-static bool become_owner(struct migration *m)
+static bool take_owners_groups(const struct migration *m)
 {
     const struct passwd *user = getpwuid(m->owner);
 
+    return (user != NULL ? initgroups(user->pw_name, m->group) : setgroups(0, NULL)) == 0;
+}
+
+/* File permissions and peer authentication are checked as the user that will run the agent. */
+static bool become_owner(struct migration *m)
+{
     if (geteuid() == m->owner)
         return true;
-    if (geteuid() == 0 && (user != NULL ? initgroups(user->pw_name, m->group) : setgroups(0, NULL)) == 0 &&
-        setgid(m->group) == 0 && setuid(m->owner) == 0)
+    if (geteuid() == 0 && take_owners_groups(m) && setgid(m->group) == 0 && setuid(m->owner) == 0)
         return true;
-    return finding_error(&m->findings, "the checks must run as the owner of postgresql.data_dir, or as root");
+    return finding_error(&m->findings, NOT_THE_OWNER);
+}
+
+/* This login is made as that user too, but root has yet to write the files. */
+static bool check_mode_as_owner(struct migration *m)
+{
+    gid_t own_group = getegid();
+    bool chosen;
+
+    if (geteuid() != 0 || m->owner == 0)
+        return migrate_check_mode(m);
+    if (!take_owners_groups(m) || setegid(m->group) != 0 || seteuid(m->owner) != 0)
+        return finding_error(&m->findings, NOT_THE_OWNER);
+    chosen = migrate_check_mode(m);
+    if (seteuid(0) != 0 || setegid(own_group) != 0)
+        return finding_error(&m->findings, "cannot become root again: %s", strerror(errno));
+    return chosen;
 }
 
 /* A copy made by hand often gets the default mode. */
@@ -168,7 +190,8 @@ int migrate_verb(struct cli *cli)
     rv = cli_open(cli);
     if (rv != 0)
         return rv;
-    if (check_patroni_file(&m) && migrate_read_patroni(&m) && write_or_keep(&m) && become_owner(&m))
+    if (check_patroni_file(&m) && migrate_read_patroni(&m) && check_mode_as_owner(&m) && write_or_keep(&m) &&
+        become_owner(&m))
         check(&m);
     rv = findings_verdict(&m.findings, cli->io.out, cli->config->name != NULL ? cli->config->name : cli->config_file,
                           "ready to migrate", "not ready to migrate");

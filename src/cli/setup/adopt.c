@@ -8,7 +8,6 @@
 #include "cli/setup/private.h"
 #include "cli/setup/setup.h"
 #include "cli/setup/sizing.h"
-#include "pgquorum/agent/sync.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
@@ -17,6 +16,7 @@
 #include "pgquorum/config/agent_roles.h"
 #include "pgquorum/config/default_mode.h"
 #include "pgquorum/config/dynconf.h"
+#include "pgquorum/config/host_parameters.h"
 #include "pgquorum/config/secret_settings.h"
 #include "pgquorum/pgdata/pgconf.h"
 #include "rules.h"
@@ -25,7 +25,6 @@
 #include <limits.h>
 #include <stdio.h>
 #include <string.h>
-#include <strings.h>
 #include <unistd.h>
 
 enum { BACKUPS_MAX = 100 };
@@ -94,6 +93,25 @@ static bool gets_authority(const struct adoption *a)
     return !own && !tls_is_pinned(a->s);
 }
 
+/* No mode suits such a server: a synchronous one changes what its commits wait for, and without one a failover can lose
+ * commits, however careful its settings are. */
+static int check_mode(struct setup *s, struct server_replication server)
+{
+    const char *conflict = default_mode_conflict(NULL, NULL, server);
+
+    if (conflict == NULL || cli_flag(s->cli, "synchronous-mode"))
+        return 0;
+    return setup_fail(s, SETUP_UNDECIDED,
+                      "you must choose the replication mode, because %s. Nothing was changed. Repeat the command with "
+                      "one of:\n"
+                      "  --synchronous-mode quorum\n"
+                      "      Commits wait for the members that you join, and for no other standby. Once they have "
+                      "joined, a failover loses no acknowledged commit.\n"
+                      "  --synchronous-mode off\n"
+                      "      Your settings stay in effect, but a failover can lose commits",
+                      conflict);
+}
+
 static int prepare(struct adoption *a)
 {
     struct setup *s = a->s;
@@ -105,6 +123,8 @@ static int prepare(struct adoption *a)
         rv = check_layout(a);
     if (rv == 0)
         rv = read_rules(a);
+    if (rv == 0)
+        rv = check_mode(s, existing_replication(s, &a->server));
     if (rv == 0)
         rv = init_choose_address(s);
     if (rv == 0)
@@ -172,6 +192,31 @@ static void copy_parameters(struct adoption *a)
         json_object_set_new(dynamic, "stats_temp_directory", json_string("pg_stat_tmp"));
 }
 
+/* A base backup copies what ALTER SYSTEM has set, which wins over any file of the new host. So such a value moves to
+ * the local file too; unpin_host_parameters() removes it later. */
+static void keep_host_parameters(struct adoption *a)
+{
+    json_t *local = section_at(a->local, "parameters"), *dynamic = section_at(a->dynamic, "parameters");
+    buf_auto kept = {.max = CLI_TEXT_LEN};
+    const char *name;
+
+    generate_keep_host_parameters(dynamic, local);
+    for (size_t i = 0; (name = host_parameter_at(i)) != NULL; i++) {
+        json_auto_t *value = json_string(setting(a, name, NULL));
+
+        json_object_del(local, name);
+        if (host_parameter_stays(name, value)) {
+            json_object_set(local, name, value);
+            buf_printf(&kept, "%s%s = '%s'", kept.len > 0 ? ", " : "", name, json_string_value(value));
+        }
+    }
+    if (kept.len > 0) {
+        setup_warn(a->s, "these settings describe this host, so they stay in %s, and new hosts get PostgreSQL's "
+                         "defaults: %s",
+                   a->s->file, buf_cstr(&kept));
+    }
+}
+
 static void enable_replication(struct adoption *a)
 {
     json_t *dynamic = section_at(a->dynamic, "parameters");
@@ -200,28 +245,6 @@ static void keep_consumers(struct adoption *a)
     } else if (setting(a, "max_slot_wal_keep_size", NULL) == NULL) {
         sizing_bound_slots(a->s, section_at(a->dynamic, "parameters"));
     }
-}
-
-/* The agent would decide the same, but only in its log, and after the first start. */
-static void choose_mode(struct adoption *a)
-{
-    json_t *document = section_at(a->description, "config.bootstrap.dcs");
-    const char *names = setting(a, "synchronous_standby_names", "");
-    struct server_replication server = {
-        .own_names = names[0] != '\0' && strcmp(names, SYNC_BLOCK) != 0,
-        .remote_apply = member_flag(a->facts, "remote_apply") ||
-                        strcasecmp(setting(a, "synchronous_commit", ""), "remote_apply") == 0};
-    const char *conflict = default_mode_conflict(document, NULL, server);
-
-    if (conflict == NULL) {
-        mode_name_default(document);
-        return;
-    }
-    mode_name_off(document);
-    setup_warn(a->s,
-               "synchronous_mode stays off, because %s. A failover can then lose commits. Once the standbys are "
-               "members, run: pgquorum edit-config -s synchronous_mode=quorum",
-               conflict);
 }
 
 /* Returns the former listen_addresses with this member's address added, or "*" where a list would not do. */
@@ -337,9 +360,10 @@ static int describe(struct adoption *a)
     json_object_update(a->settings, json_object_get(a->facts, "files"));
     json_object_update(a->settings, json_object_get(a->facts, "command_line"));
     copy_parameters(a);
+    keep_host_parameters(a);
     enable_replication(a);
     keep_consumers(a);
-    choose_mode(a);
+    mode_name_default(section_at(a->description, "config.bootstrap.dcs")); /* else the agent would choose */
     describe_host(a);
     choose_tls(a);
     describe_access(a);
@@ -382,6 +406,19 @@ static int back_up(struct adoption *a, const char *name)
     return setup_fail(a->s, SETUP_FAILED, "cannot copy %s to %s: %s", path, copy, strerror(error));
 }
 
+/* Only once the local file has them, so that a failed adoption leaves the server as it was. */
+static int unpin_host_parameters(struct adoption *a)
+{
+    EACH_PAIR(json_object_get(a->facts, "system"), name, value) {
+        if (!host_parameter_stays(name, value) && strcmp(name, "unix_socket_directories") != 0)
+            continue;
+        if (existing_unpin(a->s, name) != 0)
+            return SETUP_FAILED;
+        setup_say(a->s, "Moved %s from postgresql.auto.conf to %s.", name, a->s->file);
+    }
+    return 0;
+}
+
 static int take_over(struct adoption *a)
 {
     struct setup *s = a->s;
@@ -392,7 +429,9 @@ static int take_over(struct adoption *a)
     a->facts = existing_facts(s, &a->server);
     if (a->facts == NULL)
         return SETUP_FAILED;
-    rv = describe(a);
+    rv = check_mode(s, (struct server_replication){.remote_apply = member_flag(a->facts, "remote_apply")});
+    if (rv == 0)
+        rv = describe(a);
     if (rv == 0)
         rv = existing_create_roles(s, &a->server, section_at(a->local, "authentication"));
     if (rv == 0)
@@ -408,7 +447,7 @@ static int take_over(struct adoption *a)
     existing_forget(s);
     setup_say(s, "Added the roles " AGENT_SUPERUSER " and " ADOPTED_REPLICATOR ".");
     setup_say(s, "The original files stay in %s, as %s.base.conf and *" BACKUP_SUFFIX ".", a->config_dir, a->base_name);
-    return 0;
+    return unpin_host_parameters(a);
 }
 
 int adopt(struct setup *s)

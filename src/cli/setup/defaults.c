@@ -11,6 +11,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/config/agent_roles.h"
+#include "pgquorum/config/default_mode.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/join/authority.h"
@@ -102,6 +103,29 @@ static json_t *chosen_ttl(const struct setup *s)
     return ms % 1000 == 0 ? json_integer(ms / 1000) : json_real((double)ms / 1000);
 }
 
+/* NULL without --synchronous-mode, or if its value is none of the modes. */
+static json_t *chosen_mode(const struct setup *s)
+{
+    const char *mode = cli_text(s->cli, "synchronous-mode");
+
+    if (same_text(mode, "on") || same_text(mode, "off"))
+        return json_boolean(same_text(mode, "on"));
+    return same_text(mode, "quorum") ? json_string(mode) : NULL;
+}
+
+static int check_mode(struct setup *s)
+{
+    json_auto_t *mode = chosen_mode(s);
+
+    if (!cli_flag(s->cli, "synchronous-mode"))
+        return 0;
+    if (!cli_flag(s->cli, "adopt") || cli_flag(s->cli, "original-gone")) {
+        return setup_fail(s, SETUP_USAGE, "--synchronous-mode is for --adopt of a plain server; otherwise set the mode "
+                                          "afterwards with `pgquorum edit-config`");
+    }
+    return mode != NULL ? 0 : setup_fail(s, SETUP_USAGE, "--synchronous-mode: expected quorum, on or off");
+}
+
 /* The value of --wal-segsize in megabytes. 0 without that flag, or unless it is a power of two up to initdb's
  * default. */
 static unsigned chosen_segment_size(const struct setup *s)
@@ -156,6 +180,8 @@ int defaults_check_flags(struct setup *s)
                           cli_flag(s->cli, "ttl") ? "ttl" : "strict");
     if (cli_flag(s->cli, "ttl") && ttl == NULL)
         return setup_fail(s, SETUP_USAGE, "--ttl: expected 0.5 to 3600 seconds");
+    if (check_mode(s) != 0)
+        return SETUP_USAGE;
     return check_segment_size(s);
 }
 
@@ -164,7 +190,7 @@ int defaults_warn_of_new_flags(struct setup *s)
 {
     const json_t *first = json_object_get(s->cli->config->bootstrap, "dcs"), *pg = json_object_get(first, "postgresql");
     text_auto *rules = json_dumps(json_object_get(pg, "pg_hba"), 0);
-    json_auto_t *ttl = chosen_ttl(s);
+    json_auto_t *ttl = chosen_ttl(s), *mode = chosen_mode(s);
 
     for (unsigned i = 0; allowed_network(s, i) != NULL; i++) {
         const char *network = allowed_network(s, i);
@@ -177,6 +203,10 @@ int defaults_warn_of_new_flags(struct setup *s)
         setup_warn(s, NOT_APPLIED "pgquorum edit-config -s ttl=%g", "ttl", json_number_value(ttl));
     if (cli_flag(s->cli, "strict") && !dynconf_flag(first, "synchronous_mode_strict"))
         setup_warn(s, NOT_APPLIED "pgquorum edit-config -s synchronous_mode_strict=true", "strict");
+    if (mode != NULL && !json_equal(mode, json_object_get(first, MODE_KEY))) {
+        setup_warn(s, NOT_APPLIED "pgquorum edit-config -s " MODE_KEY "=%s", "synchronous-mode",
+                   cli_text(s->cli, "synchronous-mode"));
+    }
     warn_of_new_segment_size(s);
     if (!cli_flag(s->cli, "memory") || cli_flag(s->cli, "adopt") || cli_flag(s->cli, "from-backup"))
         return 0;
@@ -285,6 +315,7 @@ json_t *defaults_description(struct setup *s, const char *replicator)
         json_object_set_new(section_at(config, "bootstrap.dcs"), "ttl", chosen_ttl(s));
     if (cli_flag(s->cli, "strict"))
         json_object_set_new(section_at(config, "bootstrap.dcs"), "synchronous_mode_strict", json_true());
+    json_add(section_at(config, "bootstrap.dcs"), MODE_KEY, chosen_mode(s));
     if (vip != NULL)
         json_object_set_new(section_at(config, "vip"), "address", json_string(vip));
     if (cli_flag(s->cli, "pgbouncer"))

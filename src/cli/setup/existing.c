@@ -5,14 +5,18 @@
 #include "cli/setup/private.h"
 #include "cli/setup/setup.h"
 #include "init.h"
+#include "os/blocking_sql.h"
 #include "os/fs.h"
 #include "os/session.h"
 #include "pgdata/conf/conf_value.h"
+#include "pgquorum/agent/sync.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/kept_files.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/config/default_mode.h"
+#include "pgquorum/pgdata/adopted.h"
+#include "pgquorum/pgdata/pgconf.h"
 
 #include <errno.h>
 #include <libpq-fe.h>
@@ -20,6 +24,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -31,6 +36,7 @@
 
 enum { ARGS_MAX = 256,
        QUOTED_MAX = 1500,
+       ANSWER_MS = 5000,
 };
 
 /* Appends the options that the server is started with. */
@@ -271,6 +277,64 @@ bool existing_pins(const struct setup *s, const char *name)
     snprintf(line, sizeof(line), "\n%s =", name);
     return file_load_as_account(s, path_join(path, s->data_dir, "postgresql.auto.conf"), &text) &&
            strstr(buf_cstr(&text), line) != NULL;
+}
+
+int existing_unpin(struct setup *s, const char *name)
+{
+    char path[PATH_MAX];
+    buf_auto text = {0}, rest = {.max = 4 << 20};
+    struct stat st;
+
+    path_join(path, s->data_dir, "postgresql.auto.conf");
+    if (!file_load_as_account(s, path, &text) || stat(path, &st) != 0)
+        return write_outcome(s, path, errno);
+    (void)pgconf_filter_auto(buf_cstr(&text), name, &rest);
+    return write_outcome(s, path, rest.failed ? EFBIG : file_store(s, path, buf_cstr(&rest), st.st_mode & 0640));
+}
+
+/* ---- what commits wait for ---- */
+
+/* Unlike read_parameter(), this is for a value that may be empty or long. It is "" after a failure. */
+static const char *parameter_text(const struct setup *s, const struct existing *e, const char *name, struct buf *ret)
+{
+    char program[PATH_MAX];
+    const char *argv[ARGS_MAX + 8] = {path_join(program, s->bin_dir, "postgres"), "-C", name};
+
+    add_options(e, argv, 3);
+    argv[3 + json_array_size(e->options)] = "--log_min_messages=fatal";
+    return run_server(s, argv, NULL, ret) ? buf_cstr(ret) : "";
+}
+
+static bool shows_remote_apply(const struct setup *s, const struct existing *e)
+{
+    account_auto scope = {0};
+    conn_auto *conn = NULL;
+    result_auto *result = NULL;
+    struct adopted found;
+
+    if (e->pid == 0 || !account_enter(s, &scope))
+        return false;
+    adopted_read(s->data_dir, "", &found);
+    if (found.socket_dir[0] == '\0')
+        return false;
+    conn = sql_connect(SESSION_SQL, s->major,
+                       SQL_WORDS("host", found.socket_dir, "port", NUMBER_TEXT((uint64_t)e->port), "user", s->user,
+                                 "dbname", "postgres", "connect_timeout", "5"),
+                       NULL);
+    result = sql_try_within(conn, SQL_WORDS("SELECT " SQL_HAS_REMOTE_APPLY), false, ANSWER_MS);
+    return result_flag(result, 0, 0);
+}
+
+struct server_replication existing_replication(const struct setup *s, const struct existing *e)
+{
+    buf_auto names_output = {0}, commit_output = {0};
+    const char *names = parameter_text(s, e, "synchronous_standby_names", &names_output);
+    const char *commit = parameter_text(s, e, "synchronous_commit", &commit_output);
+
+    return (struct server_replication){
+        .own_names = names[0] != '\0' && strcmp(names, SYNC_BLOCK) != 0,
+        .remote_apply = strcasecmp(commit, "remote_apply") == 0 || shows_remote_apply(s, e),
+    };
 }
 
 /* ---- stop and start ---- */

@@ -4,6 +4,7 @@
 #include "cli/setup/private.h"
 #include "pgquorum/agent/procedures/rotation.h"
 #include "pgquorum/base/kept_files.h"
+#include "pgquorum/config/default_mode.h"
 
 /* The parts of `pgquorum init`. For a "description", see pgquorum/config/cluster_description.h. */
 
@@ -13,9 +14,9 @@
 
 /* ---- defaults.c ---- */
 
-/* Checks --scope, --allow and --ttl. */
+/* Checks --scope, --allow, --ttl and --synchronous-mode. */
 int defaults_check_flags(struct setup *s);
-/* For a repeated `init`: names the command that applies a changed --allow, --ttl, --strict or --memory. */
+/* For a repeated `init`: names the command that applies a changed flag, such as --allow or --ttl. */
 int defaults_warn_of_new_flags(struct setup *s);
 /* ADDRESS[/PREFIX], written in one way: with the prefix, and without the host's bits. */
 bool network_parse(const char *text, char ret[NAME_LEN]);
@@ -59,6 +60,11 @@ bool existing_was_managed(const struct setup *s);
 int existing_inspect(struct setup *s, struct existing *e);
 /* Did ALTER SYSTEM set this parameter? */
 bool existing_pins(const struct setup *s, const char *name);
+/* Removes it from postgresql.auto.conf, while the server is stopped. */
+int existing_unpin(struct setup *s, const char *name);
+/* What can be learned without stopping the server. A role's or database's remote_apply shows only if the server admits
+ * its own user without a password. */
+struct server_replication existing_replication(const struct setup *s, const struct existing *e);
 int existing_stop(struct setup *s, const struct existing *e);
 /* With the server stopped: {"files", "system", "command_line"} by parameter name, "external" (configuration files
  * outside the data directory), "slots" and "database". NULL on failure. */

@@ -20,19 +20,25 @@
 #include "pgquorum/config/default_mode.h"
 #include "pgquorum/config/dynconf_copy.h"
 #include "pgquorum/config/dynconf_stored.h"
+#include "pgquorum/config/host_parameters.h"
 #include "rules.h"
 
 #include <limits.h>
 #include <string.h>
 
-bool rebuild_former_value(const struct setup *s, const char *name, char ret[NAME_LEN])
+static bool read_value(const struct setup *s, const char *file, const char *name, char ret[NAME_LEN])
 {
     char path[PATH_MAX];
     account_auto scope = {0};
 
     ret[0] = '\0';
-    path_join(path, s->data_dir, "postgresql.conf");
+    path_join(path, s->data_dir, file);
     return account_enter(s, &scope) && conf_file_value(path, name, ret, NAME_LEN);
+}
+
+bool rebuild_former_value(const struct setup *s, const char *name, char ret[NAME_LEN])
+{
+    return read_value(s, "postgresql.conf", name, ret);
 }
 
 /* The owner's own commands must not lead the new cluster to the original's archive. */
@@ -117,6 +123,36 @@ static void leave_out_keys(struct rebuild *r, json_t *config)
         json_object_set_new(section_at(config, "postgresql"), "background_workers", json_false());
 }
 
+static void warn_of_host_parameter(struct setup *s, const char *name)
+{
+    setup_warn(s, "%s gets PostgreSQL's default, because its value described the original's hosts. If it holds for "
+                  "this host too, set it in %s",
+               name, s->file);
+}
+
+/* The default is set, not just left to apply, because the data may have an adopted server's original file. */
+static int leave_host_parameters(struct setup *s, json_t *postgresql)
+{
+    json_auto_t *taken = host_parameters_take(postgresql);
+    const char *name;
+
+    EACH_KEY(taken, key) {
+        json_object_set_new(section_at(postgresql, "parameters"), key, json_string(host_parameter_default(key)));
+        warn_of_host_parameter(s, key);
+    }
+    for (size_t i = 0; (name = host_parameter_at(i)) != NULL; i++) {
+        char text[NAME_LEN];
+        json_auto_t *value = read_value(s, "postgresql.auto.conf", name, text) ? json_string(text) : NULL;
+
+        if (!host_parameter_stays(name, value))
+            continue;
+        if (existing_unpin(s, name) != 0)
+            return SETUP_FAILED;
+        warn_of_host_parameter(s, name);
+    }
+    return 0;
+}
+
 static int describe(struct rebuild *r)
 {
     json_t *dynamic_rules = json_object_get(json_object_get(r->config, "postgresql"), "pg_hba");
@@ -143,7 +179,7 @@ static int describe(struct rebuild *r)
     rules_home = local_rules ? section_at(r->description, "config") : config;
     json_object_set_new(section_at(rules_home, "postgresql"), "pg_hba", merge_rules(r, rules, replicator));
     json_object_set_new(section_at(config, "postgresql"), "agent_rules", json_true());
-    return 0;
+    return leave_host_parameters(r->s, section_at(config, "postgresql"));
 }
 
 int rebuild_describe(struct rebuild *r)

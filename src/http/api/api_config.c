@@ -125,6 +125,19 @@ static bool mode_must_be_named(const struct state *s, const json_t *before, cons
                                      "cluster yet; set synchronous_mode to quorum or off with it");
 }
 
+/* The owner's own standby names or dormant settings may be why the mode is off, and only the primary knows them all.
+ * A patch names the key that it removes. Before the switch to the safe defaults, the primary would store `off` again. */
+static bool drops_mode_off(const struct http_request *r, const json_t *before, const json_t *next,
+                           char errmsg[ERRMSG_LEN])
+{
+    if (r->method == HTTP_METHOD_PATCH || !agent_state(r->http->agent)->safe_defaults || mode_is_named(next) ||
+        dynconf_sync_mode(before) != SYNC_OFF)
+        return false;
+    return errmsg_fail(true, errmsg,
+                       "synchronous_mode is off, and leaving it out would turn on quorum, which changes what commits "
+                       "wait for. Name the mode: add -s synchronous_mode=off or -s synchronous_mode=quorum");
+}
+
 /* A primary that ran on in a pause is fenced only by its own agent. One of too old a release cannot reach the others, so
  * it would never learn of the pause's end, nor of its successor. */
 static bool resume_refused(const struct http *h, const struct dynconf *next, char errmsg[ERRMSG_LEN])
@@ -175,7 +188,7 @@ int config_refusal(const struct http_request *r, const json_t *before, const jso
     }
     if (ttl_refused(h, before, &parsed, errmsg) || notify_refused(before, json_given(next, "notify"), errmsg) ||
         site_mode_refused(agent_dynconf(h->agent), &parsed, errmsg) || resume_refused(h, &parsed, errmsg) ||
-        mode_must_be_named(agent_state(h->agent), before, next, errmsg) ||
+        mode_must_be_named(agent_state(h->agent), before, next, errmsg) || drops_mode_off(r, before, next, errmsg) ||
         (!query_flag(r->query, "no_check") &&
          member_rules_lock_out(h->config, agent_state(h->agent), json_object_get(before, "postgresql"),
                                parsed.postgresql, errmsg)))

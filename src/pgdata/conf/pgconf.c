@@ -522,12 +522,8 @@ json_t *pgconf_parameters(const struct pgconf_in *in, struct buf *warnings)
     }
     if (in->lacks_plugin_list)
         (void)json_object_del(out, PGCONF_PLUGIN_LIST);
-    if (in->sync_names != NULL) {
-        if (in->sync_names[0] == '\0')
-            (void)json_object_del(out, "synchronous_standby_names");
-        else
-            rv |= put(out, "synchronous_standby_names", in->sync_names);
-    }
+    if (in->sync_names != NULL) /* also if it is empty: an adopted server's original file may have a value */
+        rv |= put(out, "synchronous_standby_names", in->sync_names);
     if (in->sync_mode)
         rv |= put(out, MODULE_MANAGED_SET, "on");
     if (in->epoch != 0) {

@@ -58,3 +58,19 @@ def test_a_misspelled_key_of_a_slot(make_cluster):
     assert node.rest("/config", "PATCH", {"ignore_slots": [{"nmae": "mine"}]})[0] == 400
     assert "unknown" not in cluster.cli("edit-config", "--force", "-s", "slots.old.alarm_after=25h").stdout
     assert "slots.old.owner: ignored" in cluster.cli("edit-config", "--force", "-s", "slots.old.owner=sales").stdout
+
+
+def test_a_file_without_a_mode_does_not_drop_off(make_cluster):
+    cluster = make_cluster(size=1, dcs={"synchronous_mode": False}).start()
+    node = cluster.settle()
+
+    def replace(*more):
+        return cluster.cli("edit-config", "--force", "--replace", "-", *more, input="ttl: 30\n", check=False)
+
+    refused = replace()
+    assert refused.returncode == 1 and "-s synchronous_mode=off" in refused.stderr
+    assert node.rest("/config", "PUT", {"ttl": 30})[0] == 400 and node.rest("/config", "DELETE")[0] == 400
+    assert replace("-s", "synchronous_mode=off").returncode == 0
+    assert node.rest("/config")[1] == {"ttl": 30, "synchronous_mode": False}
+    assert node.rest("/config", "PATCH", {"synchronous_mode": None}) == (200, {"ttl": 30})
+    assert replace("-s", "synchronous_mode=quorum").returncode == 0 and replace().returncode == 0

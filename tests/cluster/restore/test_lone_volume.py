@@ -86,6 +86,19 @@ def test_a_primary_that_was_stopped_keeps_its_unlogged_rows(make_cluster):
     assert rows(host) == [1] and host.rest("/cluster")[1]["scope"] == "other"
 
 
+def test_facts_about_the_former_hosts_stay_behind(make_cluster):
+    original = init_cluster(make_cluster, size=1)
+    (old,) = original.nodes
+    original.cli("edit-config", "--force", "-p", "full_page_writes=off")
+    wait_for(lambda: "full_page_writes" in Path(old.data, "patroni.dynamic.json").read_text(), "the copy")
+    old.stop()
+    with open(f"{old.data}/postgresql.auto.conf", "a") as file:
+        file.write("fsync = 'off'\n")
+    host = VolumeHost(make_cluster(size=0), old)
+    host.complete(*host.adopt, "--original-gone")
+    assert (host.value("SHOW fsync"), host.value("SHOW full_page_writes")) == ("on", "on")
+
+
 def test_a_snapshot_does_not_take_over_the_newer_archive(make_cluster):
     """Its segments would have the names of the original's, and its backups could not be restored."""
     original = init_cluster(make_cluster, size=1)

@@ -2,9 +2,11 @@
 
 from pathlib import Path
 
+import pytest
+
 from lab.backends.debian import ADDRESS, FILE, files_below, sh
 from lab.plain_postgres import bin_dir
-from lab.processes import PATIENCE
+from lab.processes import PATIENCE, wait_for
 
 AS_POSTGRES = ("runuser", "-u", "postgres", "--")
 
@@ -55,26 +57,72 @@ def test_a_server_with_a_synchronous_standby_and_slots(host):
     data, etc = host.create_main()
     host.psql("select pg_create_physical_replication_slot('standby1', true)")
     append(etc / "postgresql.conf", "synchronous_standby_names = 'standby1'\n")
-    first = host.command("init", "--adopt", data, "--stop-existing", before=("timeout", 20 * PATIENCE))
-    assert "would replace your synchronous_standby_names" in "\n".join(first["warnings"])
+    first = host.command("init", "--adopt", data, "--stop-existing", "--synchronous-mode", "off",
+                         before=("timeout", 20 * PATIENCE))
     host.start(first["start_command"])
-    host.command("init")
+    assert "synchronous_mode=quorum" in host.command("init", "--adopt", data, "--synchronous-mode=quorum")["warnings"][0]
     assert host.psql("show synchronous_standby_names") == "standby1"
     assert host.psql("select slot_name from pg_replication_slots") == "standby1"
 
 
 def test_the_mode_is_decided_before_the_first_start(host):
     """So that strict mode, which can be set only afterwards, is not taken for a dormant setting."""
-    data, _ = host.create_main()
+    data, etc = host.create_main()
+    append(etc / "postgresql.conf", "include_if_exists = 'logged-as-missing.conf'\nsynchronous_commit = remote_write\n")
     host.command("init", "--adopt", data, "--stop-existing")
     assert host.config()["bootstrap"]["dcs"]["synchronous_mode"] == "quorum"
 
 
-def test_a_role_with_remote_apply_keeps_the_mode_off(host):
-    data, _ = host.create_main()
+@pytest.mark.parametrize("sql, words", [
+    ("alter system set synchronous_standby_names = 'barman'", "your synchronous_standby_names"),
+    ("alter system set synchronous_commit = remote_apply", "remote_apply"),
+    ("create role reports; alter role reports set synchronous_commit = remote_apply", "remote_apply"),
+], ids=["names", "server", "role"])
+def test_own_synchronous_settings_need_a_named_mode(host, sql, words):
+    data, etc = host.create_main()
+    host.psql(sql)
+    before = host.psql("select pg_postmaster_start_time()"), files_below(etc)
+    refused = host.command("init", "--adopt", data, "--stop-existing", code=3)
+    assert words in refused["error"] and "--synchronous-mode" in refused["error"] and not refused["changed"]
+    assert (host.psql("select pg_postmaster_start_time()"), files_below(etc)) == before and not FILE.parent.exists()
+
+
+def test_remote_apply_behind_a_password_is_found_after_the_stop(host):
+    data, etc = host.create_main()
     host.psql("create role reports; alter role reports set synchronous_commit = remote_apply")
-    assert "remote_apply" in "\n".join(host.command("init", "--adopt", data, "--stop-existing")["warnings"])
-    assert host.config()["bootstrap"]["dcs"]["synchronous_mode"] is False
+    (etc / "pg_hba.conf").write_text("local template1 all peer\nlocal all all scram-sha-256\n")
+    sh("pg_ctlcluster", host.major, "main", "restart")
+    assert "remote_apply" in host.command("init", "--adopt", data, "--stop-existing", code=3)["error"]
+    assert host.psql("select to_regrole('pgquorum')", "template1") == "" and not FILE.exists()
+
+
+def test_a_named_mode_replaces_the_own_standby_names(host):
+    data, etc = host.create_main()
+    append(etc / "postgresql.conf", "synchronous_standby_names = 'barman'\n")
+    assert "expected quorum" in host.command("init", "--adopt", data, "--synchronous-mode=yes", code=2)["error"]
+    host.init("--adopt", data, "--stop-existing", "--synchronous-mode", "quorum")
+    wait_for(lambda: host.psql("show synchronous_standby_names") == "", "commits to wait for no former standby")
+    host.psql("create table written ()")
+
+
+def test_facts_about_the_host_reach_no_other(host):
+    """The files are in the data directory, so a base backup copies them."""
+    data, programs = Path("/var/lib/postgresql/data"), Path(bin_dir())
+    sh(*AS_POSTGRES, programs / "initdb", "-D", data, "--no-sync")
+    append(data / "postgresql.conf", "full_page_writes = off\nunix_socket_group = postgres\nwork_mem = 7MB\n")
+    append(data / "postgresql.auto.conf", "fsync = 'off'\nunix_socket_permissions = '0770'\n")
+    show = "select " + ", ".join(f"current_setting('{name}')" for name in (
+        "fsync", "full_page_writes", "unix_socket_group", "work_mem", "unix_socket_permissions"))
+    result = host.init("--adopt", data, "--name", "first")
+    assert "fsync = 'off', full_page_writes = 'off'" in "\n".join(result["warnings"])
+    assert host.psql(show) == "off|off|postgres|7MB|0770"
+
+    remote = host.add_remote("10.8.0.2")
+    join = ("-c", "/etc/second/pgquorum.yml", "join", result["token"], "--name", "second", "--port", 5433)
+    sh(host.binary, "edit-config", "--force", "-s", "ttl=30")
+    host.start(host.command(*join, before=remote)["start_command"], "10.8.0.2:8008", remote)
+    host.command(*join, before=remote)
+    assert host.psql(show, "-p", 5433) == "on|on||7MB|0770"
 
 
 def test_root_reads_nothing_on_behalf_of_postgres(host):
@@ -111,8 +159,8 @@ def test_stopped_server_with_its_own_certificate_slot_and_synchronous_standby(ho
     sh("pg_ctlcluster", host.major, "main", "stop")
     append(etc / "postgresql.conf", f"ssl = on\nssl_cert_file = '{etc}/own.crt'\nssl_key_file = '{etc}/own.key'\n"
            "synchronous_standby_names = 'old'\n")
-    result = host.init("--adopt", data)
-    assert result["ca_file"] is None and len(result["warnings"]) == 3
+    result = host.init("--adopt", data, "--synchronous-mode", "off")
+    assert result["ca_file"] is None and len(result["warnings"]) == 2
     shown = [host.psql(f"show {name}") for name in ("ssl_cert_file", "synchronous_standby_names",
                                                     "max_slot_wal_keep_size")]
     assert shown == [f"{etc}/own.crt", "old", "-1"]

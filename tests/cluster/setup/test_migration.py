@@ -270,3 +270,25 @@ def test_migrate_checks(make_cluster):
         assert "SIGHUP" not in log.text()
         patroni.stop(node)
         assert "Patroni does not answer" in patroni.migrate(node, check=False).stderr
+
+
+def test_migrate_needs_a_named_mode_beside_synchronous_settings(make_cluster):
+    cluster = make_cluster(size=1)
+    node = cluster.nodes[0]
+    node.extra = {"postgresql": {"use_unix_socket": True}}
+    with Patroni(cluster, FIRST) as patroni:
+        patroni.bootstrap()
+
+        def assert_stops(words):
+            result = patroni.migrate(node, check=False)
+            assert result.returncode == 1 and words in result.stderr and "you must choose one" in result.stderr, result
+            assert not os.path.exists(node.config_path) and not Path(node.directory, "raft.password").exists()
+
+        node.sql("create role reports; alter role reports set synchronous_commit = remote_apply")
+        assert_stops("remote_apply")
+        node.sql("drop role reports")
+        assert node.rest("/config", "PATCH", {"synchronous_mode_strict": True})[0] == 200
+        wait_for(lambda: "strict" in Path(node.data, "patroni.dynamic.json").read_text(), "Patroni's saved settings")
+        assert_stops("synchronous_mode_strict")
+        patroni.ctl("edit-config", "--force", "-s", "synchronous_mode=off")
+        wait_for(lambda: patroni.migrate(node, check=False).returncode == 0, "the named mode to be accepted")

@@ -104,6 +104,17 @@ bool procfs_reloaded(int pid)
     return sample.state == 'S' && !sample.reload_pending && strstr(waits_in, "futex") == NULL;
 }
 
+bool procfs_checkpointer_reloaded(int postmaster)
+{
+    int checkpointer;
+
+    if (!procfs_reloaded(postmaster)) /* it passes the signal on */
+        return false;
+    checkpointer = procfs_auxiliary(postmaster, "checkpointer");
+    /* It also sleeps while archive_cleanup_command runs, and reloads only afterwards. */
+    return procfs_first_child(checkpointer) == 0 && procfs_reloaded(checkpointer);
+}
+
 bool procfs_polls(int pid)
 {
     char waits_in[128];

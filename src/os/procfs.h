@@ -62,6 +62,8 @@ int procfs_stderr_reader(int writer, const char *words);
 int procfs_first_child(int parent); /* 0 none */
 /* The process has received every SIGHUP sent so far and sleeps again, and not on a lock. */
 bool procfs_reloaded(int pid);
+/* The same for the postmaster and its checkpointer, which is what makes commits wait for a standby. */
+bool procfs_checkpointer_reloaded(int postmaster);
 /* Sends SIGTERM, as pg_terminate_backend() does, to the client sessions not shown as idle. Returns their number. */
 unsigned procfs_terminate_sessions(int postmaster, int spared_pid);
 /* Appends the PID of each client session, as an int. Walsenders are left out. */

@@ -308,7 +308,7 @@ struct pg_facts {
     enum pg_summaries summaries;
     char sync_names[SYNC_NAMES_LEN]; /* synchronous_standby_names as all of the server uses it */
     bool sync_names_loading;         /* it is set, but empty above until the checkpointer is known to have read it */
-    bool sync_names_just_found;      /* it was there before this agent, and only the next query looks for that proof */
+    bool sync_names_just_found;      /* it was there before this agent, and the next queries may bring that proof */
     bool sync_names_set;             /* it was neither empty nor SYNC_BLOCK when last read, perhaps before a restart */
     char sync_names_shown[SYNC_NAMES_LEN]; /* as our backend has loaded it; sync_names follows */
     bool commits_blocked;            /* the last status query has shown a primary with SYNC_BLOCK */

@@ -106,3 +106,20 @@ def test_commits_of_two_hosts_wait_while_both_agents_restart(make_cluster):
         primary.start()
         decision = wait_for(lambda: re.search("synchronous_standby_names = '(.*)'", primary.log()), "the decision")
         assert decision[1] == f"ANY 1 ({standby.name})"
+
+
+def test_a_stalled_checkpointer_is_no_proof(make_cluster):
+    """It still shows the wait event of an idle one, and until it runs no commit waits (S5)."""
+    cluster = with_long_lease(init_cluster(make_cluster))
+    primary = cluster.settle()
+    configure(cluster, "-s", "synchronous_mode=false")
+    wait_for(lambda: names(primary) == "", "asynchronous replication")
+    primary.sql("checkpoint")  # so the checkpointer has loaded that
+    wait_for(lambda: primary.value(CHECKPOINTER) == "CheckpointerMain", "an idle checkpointer")
+    known = len(primary.log())
+    with thawing(freeze(lambda: primary.backends("checkpointer"))):
+        configure(cluster, "-s", "synchronous_mode=quorum")
+        outcome = wait_for(lambda: re.search("no_successor lasts|Quorum 1 of", primary.log()[known:]),
+                           "an alarm or a record")
+        assert outcome[0] == "no_successor lasts"
+    wait_standbys(cluster, 2, quorum=1)

@@ -48,14 +48,10 @@ static void reloaded_run(struct job *job)
 {
     struct reloaded_task *check = (struct reloaded_task *)(void *)job;
 
-    /* The postmaster first: it passes the signal on. The checkpointer is what makes commits wait. It also sleeps
-     * while archive_cleanup_command runs, and reloads only afterwards. */
-    check->reloaded = procfs_reloaded(check->postmaster);
-    if (check->reloaded && check->synchronous) {
-        int checkpointer = procfs_auxiliary(check->postmaster, "checkpointer");
-
-        check->reloaded = procfs_first_child(checkpointer) == 0 && procfs_reloaded(checkpointer);
-    }
+    if (check->synchronous)
+        check->reloaded = procfs_checkpointer_reloaded(check->postmaster);
+    else
+        check->reloaded = procfs_reloaded(check->postmaster);
 }
 
 static void processes_checked(struct pg *pg, int err)

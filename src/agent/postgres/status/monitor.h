@@ -91,6 +91,8 @@ struct monitor {
     unsigned sync_looks;         /* since the two, or the wanted one, differ */
     unsigned sync_ignored_looks; /* since the wanted one was written, while the server shows another */
     uint64_t sync_changed_ms;    /* when our backend first showed this value */
+    uint64_t sync_signaled_ms;   /* when the checkpointer was found to have handled its SIGHUP; 0: not yet */
+    bool sync_inspecting;        /* a task looks for that */
     bool sync_found;             /* the value was there before this agent asked for any */
 };
 void monitor_server_started(struct pg *pg);

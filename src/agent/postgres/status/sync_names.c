@@ -4,9 +4,11 @@
 
 #include "agent/postgres/background.h"
 #include "agent/postgres/conf/settings.h"
+#include "agent/postgres/io/submit.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/status/monitor.h"
 #include "agent/postgres/status/startup.h"
+#include "os/procfs.h"
 #include "pgquorum/agent/sync.h"
 #include "pgquorum/base/log.h"
 
@@ -49,9 +51,56 @@ static bool found_value_is_in_use(const struct pg *pg)
     return pg->monitor.sync_found && monitor_bool(pg, COL_COMMIT_WAITS);
 }
 
-/* Commits begin to wait only once the checkpointer has reloaded the configuration, which it does not do during a
- * requested checkpoint. So it must have been seen idle after the change. The walsenders, which release waiting commits,
- * reload at the top of their loop, so the new value applies to all WAL that they send after the change. */
+struct signal_task {
+    struct job job;
+    int postmaster;
+    uint64_t changed_ms; /* tells which value it is about */
+    bool handled;
+};
+
+static void signal_run(struct job *job)
+{
+    struct signal_task *task = (struct signal_task *)(void *)job;
+
+    task->handled = procfs_checkpointer_reloaded(task->postmaster);
+}
+
+static void signal_done(struct pg *pg, struct job *job)
+{
+    const struct signal_task *task = (const struct signal_task *)(void *)job;
+    struct monitor *monitor = &pg->monitor;
+
+    monitor->sync_inspecting = false;
+    if (!task->handled || task->changed_ms != monitor->sync_changed_ms || !pg->facts.sync_names_loading)
+        return;
+    monitor->sync_signaled_ms = pg_now_ms(pg);
+    monitor->sync_looks = 1; /* the queries follow each other quickly again */
+    monitor_refresh(pg);
+}
+
+static void inspect_checkpointer(struct pg *pg)
+{
+    struct monitor *monitor = &pg->monitor;
+    struct signal_task task = {
+        .job.run = signal_run, .postmaster = pg->process.pid, .changed_ms = monitor->sync_changed_ms};
+
+    if (!monitor->sync_inspecting && monitor->sync_signaled_ms == 0)
+        monitor->sync_inspecting = job_submit(pg, JOB_COPY(task), signal_done) == 0;
+}
+
+/* Neither sign is a proof alone. A checkpointer that gets no processor time still shows the wait event in which it fell
+ * asleep, and one that has handled the signal during a requested checkpoint reloads only afterwards. */
+static bool checkpointer_has_reloaded(const struct pg *pg)
+{
+    const struct monitor *monitor = &pg->monitor;
+    bool signaled = monitor->sync_signaled_ms != 0 && monitor->asked_ms > monitor->sync_signaled_ms;
+
+    return signaled && monitor_bool(pg, COL_CHECKPOINTER);
+}
+
+/* Commits begin to wait only once the checkpointer has reloaded the configuration (S5). The walsenders, which release
+ * waiting commits, reload at the top of their loop, so the new value applies to all WAL that they send after the
+ * change. */
 void sync_names_read(struct pg *pg)
 {
     struct monitor *monitor = &pg->monitor;
@@ -59,9 +108,11 @@ void sync_names_read(struct pg *pg)
     char *shown = pg->facts.sync_names_shown;
     bool same = strcmp(shown, text) == 0, other;
     bool blocked = strcmp(text, SYNC_BLOCK) == 0;
+    bool idle = monitor_bool(pg, COL_CHECKPOINTER);
 
     if (!same) {
         monitor->sync_changed_ms = pg_now_ms(pg);
+        monitor->sync_signaled_ms = 0;
         monitor->sync_found = !pg->sync_known;
     }
     if (!same && text[0] != '\0' && !blocked && shown[0] != '\0')
@@ -69,13 +120,16 @@ void sync_names_read(struct pg *pg)
     snprintf(shown, SYNC_NAMES_LEN, "%s", text);
     other = pg->sync_known && pg->sync_names != NULL && strcmp(pg->sync_names, shown) != 0;
     if (pg->facts.sync_names[0] != '\0' || shown[0] == '\0' ||
-        (same && (monitor_bool(pg, COL_CHECKPOINTER) || found_value_is_in_use(pg))) ||
+        (same && (checkpointer_has_reloaded(pg) || found_value_is_in_use(pg))) ||
         pg->background.checkpoint.succeeded_ms > monitor->sync_changed_ms)
         memcpy(pg->facts.sync_names, shown, sizeof(pg->facts.sync_names));
     pg->facts.commits_blocked = blocked && !pg->facts.recovery;
     pg->facts.sync_names_set = shown[0] != '\0' && !blocked;
     pg->facts.sync_names_loading = strcmp(pg->facts.sync_names, shown) != 0;
-    pg->facts.sync_names_just_found = pg->facts.sync_names_loading && !same && monitor->sync_found;
+    pg->facts.sync_names_just_found = pg->facts.sync_names_loading && monitor->sync_found &&
+                                      (!same || (idle && monitor->sync_looks < SYNC_AGAIN));
+    if (pg->facts.sync_names_loading && idle)
+        inspect_checkpointer(pg);
     if (pg->facts.sync_names_loading || other)
         monitor->sync_looks++;
     else
@@ -97,6 +151,7 @@ void sync_names_reset(struct pg *pg)
     pg->facts.sync_names_just_found = false;
     pg->facts.commits_blocked = false;
     pg->facts.sync_names_shown[0] = '\0';
+    pg->monitor.sync_signaled_ms = 0;
     pg->monitor.sync_looks = 0;
     pg->monitor.sync_ignored_looks = 0;
 }

@@ -555,7 +555,7 @@ json_t *remedies_json(const struct forecast *f)
     } else if (holder->candidate.fresh && holder->shown.status != NULL) {
         if (calls_for(f, holder, FAILOVER) || fails_to_start(holder->shown.status))
             add_ways_out(&s);
-    } else if (v->lock.unenforced && !v->lock.abandoned) {
+    } else if (v->lock.unenforced) {
         add(&s, START, v->lock.holder);
         add_failover(&s, true);
     } else if (f->failsafe && !any_database_answers(f) && !any_refusal(f)) { /* the lock is then not revoked */

@@ -645,9 +645,6 @@ static void check_newest(struct sim_node *n, const struct state *state)
     c->config_version = state->config.version;
     if (state->lock.unenforced != c->lock.unenforced)
         sim_moment(s, SIM_MARKED);
-    /* Whoever stops a paused holder's agent answers for its PostgreSQL: this operator ends it before it is replaced. */
-    if (c->lock.abandoned && c->lock.phase == LOCK_HELD && state->lock.phase != LOCK_HELD)
-        sim_kill_postgres(sim_node_named(s, c->lock.holder));
     c->failsafe = state->failsafe;
     c->failsafe.names = NULL; /* the state's */
     if (state->lock.granted_index == state->index && state->sync.active && !c->failover_requested &&

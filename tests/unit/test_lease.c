@@ -835,7 +835,7 @@ static void test_taker_pause(void **unused)
     k.s.request.id = 0;
     assert_int_equal(run(&k, 99001), TAKER_NOTHING);
     k.s.lock.abandoned = true;
-    assert_int_equal(run(&k, 99002), TAKER_SEND_ASK);
+    assert_int_equal(run(&k, 99002), TAKER_NOTHING);
 }
 
 /* The start of the process counts, not the election; a newer grant starts the count again. */

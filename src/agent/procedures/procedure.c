@@ -244,7 +244,7 @@ bool procedure_leader_unfenced(const struct procedure_view *v)
 {
     const struct state_lock *lock = &v->state->lock;
 
-    return lock->phase == LOCK_HELD && lock->unenforced && !lock->abandoned && procedure_primary(v) == NULL;
+    return lock->phase == LOCK_HELD && lock->unenforced && procedure_primary(v) == NULL;
 }
 
 void procedure_note_server(struct procedure_call *c, const struct member_status *status)

@@ -138,22 +138,30 @@ static bool drops_mode_off(const struct http_request *r, const json_t *before, c
                        "wait for. Name the mode: add -s synchronous_mode=off or -s synchronous_mode=quorum");
 }
 
-/* A primary that ran on in a pause is fenced only by its own agent. One of too old a release cannot reach the others, so
- * it would never learn of the pause's end, nor of its successor. */
+/* A primary that runs on in a pause is fenced only by its own agent. If the operator has stopped that agent, or it is of
+ * too old a release to reach the others, the cluster could neither protect the primary nor replace it. */
 static bool resume_refused(const struct http *h, const struct dynconf *next, char errmsg[ERRMSG_LEN])
 {
-    const struct state *s = agent_state(h->agent);
-    const struct state_member *holder = state_find_member(s, s->lock.holder);
+    const struct state_lock *lock = &agent_state(h->agent)->lock;
+    char why[REASON_LEN];
 
-    if (!agent_dynconf(h->agent)->pause || next->pause || !s->lock.unenforced || holder == NULL)
+    if (!agent_dynconf(h->agent)->pause || next->pause || !lock->unenforced)
         return false;
-    if (same_text(holder->name, h->config->name) || !release_is_too_old(holder->version))
-        return false;
-    return errmsg_fail(true, errmsg,
-                       "the cluster stays paused: its primary %s last ran pgquorum %s, and would go on beside a new "
-                       "primary. Upgrade and start its agent. If its host is lost, make sure that its PostgreSQL is "
-                       "stopped, and run `pgquorum failover --candidate NAME --unfenced %s`",
-                       holder->name, holder->version, holder->name);
+    EACH_AGENT_MEMBER(h->agent, m) {
+        if (!same_text(m->name, lock->holder) || !m->absent)
+            continue;
+        if (release_is_too_old(m->record->version))
+            snprintf(why, sizeof(why), "last ran pgquorum %s. Upgrade and start its agent", m->record->version);
+        else if (lock->abandoned)
+            snprintf(why, sizeof(why), "may still run, but its agent was stopped in the pause. Start that agent");
+        else
+            return false;
+        return errmsg_fail(true, errmsg,
+                           "the cluster stays paused: its primary %s %s. If its host is lost, make sure that its "
+                           "PostgreSQL is stopped, and run `pgquorum failover --candidate NAME --unfenced %s`",
+                           m->name, why, m->name);
+    }
+    return false;
 }
 
 int config_refusal(const struct http_request *r, const json_t *before, const json_t *next, char errmsg[ERRMSG_LEN])

@@ -64,6 +64,9 @@ static const char *impossible(struct http_request *r, const struct order *o, con
                "lease ends; repeat without it";
     if (o->unfenced[0] != 0 && strcmp(lock_of(h)->holder, o->unfenced) != 0)
         return "unfenced must name the holder of the lock";
+    if (o->unfenced[0] == 0 && lock_of(h)->unenforced && forecast_holder(f) != NULL && forecast_holder(f)->shown.absent)
+        return "%s is not possible: the leader does not answer, and maintenance mode has turned its fencing off; start "
+               "its agent, or make sure that its PostgreSQL is stopped and name it with `failover --unfenced`";
     candidate_named(&f->view, o->candidate, &named);
     if (!o->failover && named.standby_site)
         return "%s is not possible: the candidate is in a standby site; use `pgquorum switchover --site`";

@@ -240,7 +240,7 @@ void explain_leader(const struct forecast *f, char ret[EXPLAIN_LEN])
     else if (reachable(holder))
         snprintf(ret, EXPLAIN_LEN, "%s holds the lock, but its PostgreSQL is not running as the leader: %s", v->lock.holder,
                  holder->shown.status->reason);
-    else if (v->lock.phase == LOCK_HELD && v->lock.unenforced && !v->lock.abandoned)
+    else if (v->lock.phase == LOCK_HELD && v->lock.unenforced)
         snprintf(ret, EXPLAIN_LEN, "%s holds the lock and is unreachable, and maintenance mode turned its fencing off: make sure "
                                 "it is down, then run `pgquorum failover --candidate NAME --unfenced %s`",
                  v->lock.holder, v->lock.holder);

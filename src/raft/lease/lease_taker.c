@@ -54,11 +54,11 @@ static uint64_t suspect_at_ms(const struct lease_taker *t, const struct lease_vo
     return since_ms + s->lock.ttl_ms;
 }
 
-/* The state machine would reject a seal: nobody asks. The operator's order may name the holder as
- * unfenced, and an agent stopped on purpose has given up the enforcement for good. */
+/* A primary that nobody fences may still run, so only an operator who names it as unfenced can take its lock (S22).
+ * The state machine would also accept the seal of an abandoned lock, since stored logs have such commands. */
 static bool may_seal(const struct state *s)
 {
-    return !s->lock.unenforced || s->lock.abandoned || state_unfenced(s);
+    return !s->lock.unenforced || state_unfenced(s);
 }
 
 static enum taker_todo ask(struct lease_taker *t, enum taker_phase phase, uint64_t epoch,

@@ -154,19 +154,36 @@ def test_lost_majority_does_not_demote(paused):
 
 
 def test_abandoned_primary(paused):
-    """The agent of the primary was stopped in pause, on purpose: PostgreSQL stays open. `list` says so; after
-    resume another may take the lock, and the old one rejoins when its agent is back."""
+    """The agent of the primary was stopped in pause, on purpose: PostgreSQL stays open. `list` says so, and
+    neither `resume` nor a failover that does not name it as unfenced puts a second primary beside it."""
     cluster, leader = paused
     other = others(cluster, leader)[0]
     assert leader.stop() == 0 and leader.postmaster() is not None
     wait_for(lambda: lock(other)["abandoned"], "the word that it may still accept writes")
     assert f"PostgreSQL of {leader.name} may still accept writes" in cluster.cli("list", node=other).stdout
-    cluster.patch({"pause": None}, node=other)
-    new = cluster.wait_primary(other_than=leader)
-    assert leader.postmaster() is not None, "nobody is there who could stop it"
-    says_left_open(new, leader)
+    wait_for(lambda: cluster.members(other)[leader.name]["state"] == "unreachable", "the agent to be missed")
+    refused = cluster.cli("resume", node=other, check=False)
+    assert refused.returncode == 1 and f"--unfenced {leader.name}" in refused.stdout + refused.stderr
+    refused = cluster.cli("failover", "--candidate", other.name, "--force", node=other, check=False)
+    assert refused.returncode == 1 and "failover --unfenced" in refused.stdout + refused.stderr
+    assert other.rest("/config")[1]["pause"] and other.value("select pg_is_in_recovery()")
     leader.start()
-    assert cluster.wait_healthy() is new
+    wait_for(lambda: not lock(other)["abandoned"], "the agent to be back")
+    resume(cluster)
+    assert cluster.wait_healthy() is leader
+
+
+def test_abandoned_primary_whose_host_is_gone(paused):
+    cluster, leader = paused
+    other = others(cluster, leader)[0]
+    assert leader.stop() == 0
+    wait_for(lambda: lock(other)["abandoned"], "the word that it may still accept writes")
+    leader.kill_all()
+    cluster.cli("failover", "--candidate", other.name, "--unfenced", leader.name, "--force", node=other)
+    says_left_open(other, leader)
+    cluster.cli("resume", node=other)
+    leader.start()
+    assert cluster.wait_healthy() is other
 
 
 def test_dead_holder_is_replaced_only_by_its_name(paused):

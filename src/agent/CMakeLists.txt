@@ -276,6 +276,7 @@ add_library(agent STATIC
   postgres/ops/drain.c
   postgres/ops/salvage.c
   postgres/status/kept_watch.c
+  postgres/status/unlogged.c
   postgres/ops/lossless.c
   postgres/ops/check_wal.c
   postgres/wal/wal_scan.c

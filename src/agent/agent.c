@@ -88,6 +88,7 @@ void agent_run(struct agent *a)
     /* Only a primary is judged by its storage, and an idle standby writes nothing. */
     a->cfg.postgres.want_storage_probe(a->cfg.postgres.ctx, agent_holds(a));
     a->cfg.postgres.want_last_wal(a->cfg.postgres.ctx, wants_last_wal(&a->view));
+    a->cfg.postgres.want_unlogged(a->cfg.postgres.ctx, agent_holds(a) && restart_keeps_unlogged(agent_procedure(a)));
     a->cfg.postgres.want_senders_ended(a->cfg.postgres.ctx, stop_senders_unneeded(&a->view));
     a->cfg.postgres.want_archiver_ended(a->cfg.postgres.ctx, stop_senders_have_delivered(&a->view));
     agent_want_files(a);

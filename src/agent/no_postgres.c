@@ -153,6 +153,7 @@ void no_postgres_port(struct no_postgres *n, struct port_postgres *ret)
         .want_wal = none_wal,
         .add_wal = none_tail,
         .want_last_wal = none_switch,
+        .want_unlogged = none_switch,
         .want_senders_ended = none_senders,
         .want_archiver_ended = none_switch,
         .want_archive_use = none_archive_use,

@@ -299,6 +299,7 @@ static bool agent_make_status(struct agent *a)
     s->commits_checked = s->role == ROLE_PRIMARY && pg->commits_checked;
     s->holds_all = pg->holds_all;
     s->holds_consumers = pg->holds_consumers;
+    s->unlogged = pg->unlogged;
     previous_release_fill_status(s);
     s->still_open = pg->order == PG_ORDER_STOP && pg_is_open(pg) && !pg->shut_out;
     text_replace(&s->applications, pg->applications != NULL ? strdup(pg->applications) : NULL);

@@ -98,6 +98,7 @@ enum urgency { PERIODIC, AT_ONCE, IF_EMPTIED };
 
 _Static_assert(sizeof(enum pg_state) == sizeof(uint32_t), "an enum is stored as FIELD_U32");
 _Static_assert(sizeof(enum pg_role) == sizeof(uint32_t), "an enum is stored as FIELD_U32");
+_Static_assert(sizeof(enum unlogged) == sizeof(uint32_t), "an enum is stored as FIELD_U32");
 _Static_assert(sizeof(unsigned) == sizeof(uint32_t), "unsigned is stored as FIELD_U32");
 _Static_assert(sizeof(struct timeline_origin) == 16, "an origin is stored as its bytes");
 
@@ -296,6 +297,7 @@ static const struct field fields[] = {
     FIELD(unsynced_slots, FIELD_OBJECT),
     FIELD(refused_setting, FIELD_UTF8),
     URGENT(holds_consumers, FIELD_BOOL),
+    URGENT(unlogged, FIELD_U32),
     {.kind = FIELD_END},
 };
 

@@ -1621,6 +1621,13 @@ static void port_want_senders_ended(void *ctx, uint32_t senders)
     }
 }
 
+static void port_want_unlogged(void *ctx, bool on)
+{
+    struct sim_pg *pg = ctx;
+
+    pg->facts.unlogged = on ? UNLOGGED_NONE : UNLOGGED_UNKNOWN;
+}
+
 static void port_want_last_wal(void *ctx, bool on)
 {
     struct sim_pg *pg = ctx;
@@ -1741,6 +1748,7 @@ void sim_pg_port(struct sim_pg *pg, struct port_postgres *ret)
         .want_wal = port_want_wal,
         .add_wal = port_add_wal,
         .want_last_wal = port_want_last_wal,
+        .want_unlogged = port_want_unlogged,
         .want_senders_ended = port_want_senders_ended,
         .want_archiver_ended = port_want_archiver_ended,
         .want_archive_use = port_want_archive_use,

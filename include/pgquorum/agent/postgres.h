@@ -368,6 +368,7 @@ struct pg_facts {
     uint64_t advanced_ms;
     unsigned progress_percent; /* 255 unknown */
     uint64_t progress_bytes, progress_total;
+    enum unlogged unlogged; /* UNLOGGED_UNKNOWN without want_unlogged() */
 };
 
 /* When the running server's role and position were last read, by SQL or from its files; 0 never. */
@@ -625,6 +626,8 @@ struct port_postgres {
     void (*add_wal)(void *ctx, const struct wal_rest *rest);
     /* The primary is stopped for good: archive its complete segments now. */
     void (*want_last_wal)(void *ctx, bool on);
+    /* A procedure may move the primary: keep pg_facts.unlogged up to date. */
+    void (*want_unlogged)(void *ctx, bool on);
     /* The running shutdown ends these walsenders. Bit i stands for pg_facts.senders[i]. */
     void (*want_senders_ended)(void *ctx, uint32_t senders);
     /* No successor needs the archive for the last WAL, so a planned shutdown does not wait for archive_library. */

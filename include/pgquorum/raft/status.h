@@ -191,6 +191,9 @@ enum damage_state { /* damage.h. Stored, and on the wire: add at the end only. *
 };
 
 /* What the comparison with the other members has shown. Stored, and on the wire: add at the end only. */
+/* Whether a primary has unlogged relations. It searches for them only during a procedure that may restart it. */
+enum unlogged { UNLOGGED_UNKNOWN, UNLOGGED_NONE, UNLOGGED_SOME };
+
 enum completeness {
     DATA_UNCOMPARED, /* new data, or no other member to compare with */
     DATA_COMPLETE,
@@ -331,6 +334,7 @@ struct member_status {
     char local_commits[NAME_LEN * 2]; /* these four as in struct pg_facts */
     bool commits_checked;
     bool holds_all, holds_consumers;
+    enum unlogged unlogged;
 
     /* New base backups (auto_reinit.h). */
     bool needs_backup;             /* no WAL helps it until it has a new base backup, and it is not taking one */

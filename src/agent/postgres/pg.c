@@ -290,6 +290,7 @@ void pg_port(struct pg *pg, struct port_postgres *ret)
         .want_wal = wal_want,
         .add_wal = rest_add,
         .want_last_wal = backlog_want_last_wal,
+        .want_unlogged = unlogged_want,
         .want_senders_ended = senders_want_ended,
         .want_archiver_ended = archiver_want_ended,
         .want_archive_use = port_want_archive_use,

@@ -49,6 +49,7 @@
 #include "agent/postgres/status/startup.h"
 #include "agent/postgres/status/streaming_error.h"
 #include "agent/postgres/status/subscriptions.h"
+#include "agent/postgres/status/unlogged.h"
 #include "agent/postgres/status/unopened.h"
 #include "agent/postgres/wal/past_fork.h"
 #include "agent/postgres/wal/segment_end.h"
@@ -98,6 +99,7 @@ enum pg_event {
  * ops/salvage.c              salvage_pending salvage_code
  * ops/keep_files.c           files_without_room
  * status/kept_watch.c        kept
+ * status/unlogged.c          unlogged
  * ops/discard.c              discarded discarded_ms discarded_unconfirmed
  * io/layout.c                purge_deletes_data
  * status/monitor.c           recovery timeline flush_lsn received_lsn replayed_lsn replayed_us replay_paused
@@ -210,6 +212,7 @@ struct pg {
     bool upgrading; /* the data, even if it is lost, is lent to a major upgrade (pgdata/files/upgrade_files.h) */
     struct op_runner op;
     struct kept_watch kept_watch;
+    struct unlogged_watch unlogged;
     struct advance advance;
     struct probe probe;
     struct slots slots;

@@ -5,7 +5,8 @@
  *                        └─► agent ─────────────────► ""   (agent_restarts.c)
  *
  * A standby may not run with certain limits below the primary's. If one is lowered, a promoted standby would keep the
- * old value, so the primary restarts in place, and the standbys once they have replayed that. */
+ * old value, so the primary restarts in place, and the standbys once they have replayed that. It also restarts in
+ * place if a switchover would lose something that nobody has agreed to give up: a slot, or unlogged tables. */
 
 #include "kind.h"
 
@@ -27,6 +28,7 @@
 #include <assert.h>
 
 enum { CANDIDATE_MS = 60000 }; /* for a standby to become eligible; then the switchover fails with its own message */
+enum { UNLOGGED_MS = 10000 };  /* for the primary to report whether it has unlogged tables; 0.9.0 never does */
 enum { RELIEF_MS = 120000 };   /* for another standby to catch up; then the last synchronous one restarts anyway */
 
 #define FAILED_RESTART "Failed: restart for member %s, status code=503, (restart failed: %s" TEXT_CONCEALED ")"
@@ -163,9 +165,30 @@ static bool begin(struct procedure_call *c, const struct procedure_member *leade
     return procedure_go(c, FIRST_STEP, "");
 }
 
+bool restart_keeps_unlogged(const struct state_procedure *p)
+{
+    return p != NULL && (same_text(p->kind, PROCEDURE_BACKUP_SETUP) || same_text(p->author, AUTHOR_WINDOW));
+}
+
+/* Chooses a restart in place if a switchover could empty unlogged tables (S337). Returns true, or waits. */
+static bool protect_unlogged(struct procedure_call *c, const struct procedure_member *leader)
+{
+    enum unlogged unlogged = leader->status->unlogged;
+
+    if (c->restart.in_place || !restart_keeps_unlogged(c->record) || leader->status->role != ROLE_PRIMARY ||
+        unlogged == UNLOGGED_NONE)
+        return true;
+    if (unlogged == UNLOGGED_UNKNOWN && c->waited_ms < UNLOGGED_MS)
+        return procedure_wait(c, leader, "it has not reported whether it has unlogged tables");
+    procedure_say(c, "A switchover would empty %s, so the primary is restarted in place",
+                  unlogged == UNLOGGED_SOME ? "the unlogged tables" : "any unlogged tables");
+    c->restart.in_place = true;
+    return true;
+}
+
 static void give_turn(struct procedure_call *c, const struct procedure_member *m)
 {
-    bool in_place = c->restart.in_place, switchover = m->leader && !in_place;
+    bool in_place, switchover;
     const char *restart = m->leader ? "restarting the leader" : "restarting standby";
 
     if (m->leader && !json_has_text(c->restart.leader, m->name)) {
@@ -173,6 +196,10 @@ static void give_turn(struct procedure_call *c, const struct procedure_member *m
         procedure_end(c, PROCEDURE_FAILED, m->name);
         return;
     }
+    if (m->leader && !protect_unlogged(c, m))
+        return;
+    in_place = c->restart.in_place;
+    switchover = m->leader && !in_place;
     if (!m->leader && !in_place && lowers_limit(m->status, false) &&
         m->status->replayed_lsn < c->restart.lsn) {
         procedure_wait(c, m, "it has not replayed the primary's restart");
@@ -363,6 +390,8 @@ static void await_switchover(struct procedure_call *c)
     } else if (leader->status->procedure_error[0] != '\0') {
         procedure_say(c, "Failed: Switchover failed: " TEXT_CONCEALED);
         procedure_end(c, PROCEDURE_FAILED, c->turn.name);
+    } else if (restart_keeps_unlogged(c->record) && leader->status->unlogged == UNLOGGED_SOME) {
+        procedure_go(c, FIRST_STEP, ""); /* one was created while it waited for a successor */
     } else if (procedure_ready(c, leader, NEED_SERVER)) {
         ask(c, TASK_SWITCHOVER);
     }
@@ -402,4 +431,6 @@ void rolling_restart_next(struct procedure_call *c)
     INVARIANT(c, c->step->task != TASK_RESTART || !c->turn.leader || c->restart.in_place);
     INVARIANT(c, c->step->task != TASK_RESTART_AGENT || c->view->stop != STOP_NOT_NOW);
     INVARIANT(c, c->step->task != TASK_SWITCHOVER || c->turn.leader);
+    INVARIANT(c, c->step->task != TASK_SWITCHOVER || !restart_keeps_unlogged(c->record) ||
+                     c->turn.status->unlogged != UNLOGGED_SOME);
 }

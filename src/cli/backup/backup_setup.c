@@ -276,7 +276,7 @@ int backup_setup(const struct cli *cli, const struct cluster *c)
     if (backup_settings_parse(section, &settings, errmsg) != 0)
         return cli_usage_error(cli, "%s.", errmsg);
     if (json_given(stored, "repository") == NULL)
-        move_losses_warn(cli, c);
+        move_losses_warn_of_slots(cli, c);
     rv = confirm(cli, stored);
     if (rv == 0)
         rv = set_up(cli, c, &settings, stored, section);

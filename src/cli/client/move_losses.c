@@ -225,6 +225,14 @@ void move_losses_warn(const struct cli *cli, const struct cluster *c)
     warn(cli, c, true);
 }
 
+void move_losses_warn_of_slots(const struct cli *cli, const struct cluster *c)
+{
+    if (!can_move(c))
+        return;
+    fflush(cli->io.out);
+    warn_of_slots(cli, c, true);
+}
+
 void move_losses_warn_at_once(const struct cli *cli, const struct cluster *c)
 {
     warn(cli, c, false);

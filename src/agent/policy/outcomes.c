@@ -57,6 +57,7 @@ static void succeeded(struct outcomes *o, const struct ha_view *v, const struct 
         o->stopped = (struct final_position){e->result->timeline, e->result->lsn, v->pg->control.checkpoint_lsn, false};
     } else if (e->operation == PG_ORDER_RECLAIM) { /* the data has changed, so its WAL ends elsewhere */
         o->stopped = (struct final_position){0};
+        o->reclaimed_ms = e->now_ms;
     } else if (e->operation == PG_ORDER_POST_BOOTSTRAP) {
         o->post_bootstrap_done = true;
     } else if (e->operation == PG_ORDER_CLONE) {

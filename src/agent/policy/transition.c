@@ -148,6 +148,23 @@ static void convert(const struct ha_view *v, struct ha_plan *plan)
         plan->role = HA_LEND;
 }
 
+/* Keeps an upgraded standby from starting before it can copy the primary's logical slots. Returns true while it waits. */
+static bool awaits_slots(const struct ha_view *v, struct ha_plan *plan)
+{
+    const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
+    uint64_t until_ms = v->last.reclaimed_ms + UPGRADE_SLOTS_MS;
+
+    if (v->last.reclaimed_ms == 0 || v->now_ms >= until_ms || v->pg->data != PG_DATA_USED ||
+        v->pg->run != PG_RUN_NONE || v->pg->order != PG_ORDER_NONE || !ha_view_upgrade_carries_slots(v))
+        return false;
+    if (v->lock.phase != LOCK_HELD || holder == NULL || !holder->fresh || (holder->running && holder->slots_unready == 0))
+        return false;
+    plan->also |= HA_HURRY;
+    wake_at(plan, until_ms);
+    say(plan, REASON_upgrade_awaits_slots);
+    return true;
+}
+
 static bool has_other_version(const struct ha_view *v)
 {
     return v->pg->data == PG_DATA_USED && transition_supersedes(&v->transition, v->pg->system_id) &&
@@ -180,7 +197,7 @@ bool decide_transition(const struct ha_view *v, struct ha_plan *plan)
     bool aside = transition_sets_aside(&v->transition, v->name), converts = converts_here(v);
 
     if (!aside && !converts && !is_heir(v) && !(v->lock.ours && v->lock.deposed) && !pg->lent && !has_other_version(v))
-        return awaits_primary(v, plan);
+        return awaits_primary(v, plan) || awaits_slots(v, plan);
     if (v->lock.phase == LOCK_HELD)
         decide_keep_lease(v, plan);
     if (pg->order != PG_ORDER_NONE) {

@@ -692,15 +692,6 @@ static void tell_recorded(struct agent *a, const char *self)
     tell(a, awaited, nr);
 }
 
-static bool logical_declared(const struct agent *a)
-{
-    EACH_PAIR(a->dynconf.slots, name, slot) {
-        if (member_is(slot, "type", "logical"))
-            return a->dynconf.use_slots;
-    }
-    return false;
-}
-
 static bool sync_turned_off(const struct agent *a)
 {
     static const char name[] = "sync_replication_slots";
@@ -726,7 +717,7 @@ static void tell_route(struct agent *a)
 {
     const struct ha_view *v = &a->view;
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
-    struct slot_route route = {.relay = logical_declared(a) && slots_relays_feedback(v)};
+    struct slot_route route = {.relay = ha_view_declares_logical_slot(&a->view) && slots_relays_feedback(v)};
     struct pg_upstream upstream;
 
     route.sync_stuck = a->slots.memory.sync_stuck;
@@ -1014,6 +1005,8 @@ bool agent_run_slots(struct agent *a)
 
     if (v->pg->order == PG_ORDER_CLONE || v->pg->order == PG_ORDER_REWIND) /* either removes the copies */
         a->slots.automatic_restart_ms = 0;
+    if (holder && v->pg->lent) /* the standbys must not take the former version's slots for the new one's */
+        a->slots.plan.slots_nr = 0;
     slot_name(v->name, self);
     peers_nr = dcs_peers(a->cfg.dcs, peers, MEMBERS_MAX);
     primary = hear_primary(a, peers, peers_nr);
@@ -1053,7 +1046,7 @@ bool agent_run_slots(struct agent *a)
     view_losses(a, self, last, &view);
     view.promotion = view_promotion(a, self);
     view_automatic(a, &view);
-    if (holder && logical_declared(a)) {
+    if (holder && ha_view_declares_logical_slot(&a->view)) {
         view_declared(a, &view);
         view.lost_undeclared = lost = lost_undeclared(a, peers, peers_nr);
     }

@@ -69,10 +69,12 @@ static bool advances(const struct expected_standby *s, const struct ha_view *v, 
     bool has_position = p->running && (p->obstacles & OBSTACLE_BIT(OBSTACLE_STALE_POSITION)) == 0;
     bool is_before_fork = has_position && p->timeline < v->pg->timeline;
     bool starts_after_switchover = v->lock.requested && (p->obstacles & OBSTACLE_BIT(OBSTACLE_BUSY)) != 0;
+    bool starts_after_upgrade = s->phase == EXPECTED_FOLLOWING && !p->running &&
+                                v->now_ms < s->since_ms + UPGRADE_SLOTS_MS && ha_view_upgrade_carries_slots(v);
 
     if (!may_follow(v, p, s->phase == EXPECTED_FOLLOWING))
         return false;
-    if (starts_after_switchover)
+    if (starts_after_switchover || starts_after_upgrade)
         return true;
     return (p->sync_usable || is_before_fork) && (is_connected(v, p) || p->lsn + p->replayed_lsn != s->position);
 }

@@ -21,11 +21,15 @@ def slot(node):
     return node.rest("/slots")[1]["slots"]["cdc"]
 
 
-def declare_slot(cluster):
+def allow_logical_slots(cluster):
     cluster.cli("edit-config", "--force", "--pg", "wal_level=logical")
     primary = cluster.wait_healthy()
     if primary.value("show wal_level") != "logical":
         cluster.cli("restart", "--rolling", "--force", limit=300)
+
+
+def declare_slot(cluster):
+    allow_logical_slots(cluster)
     cluster.cli("edit-config", "--force", "--set",
                 "slots.cdc={type: logical, database: postgres, plugin: test_decoding}")
     cluster.cli("slots", "wait", limit=300)
@@ -60,6 +64,31 @@ def test_a_logical_slot_and_other_versions(make_cluster, old, new):
     assert [contents(node) for node in cluster.nodes] == [expected] * 3 and base_backups(cluster) == copies
     amcheck(cluster.switchover(keeper), new)
     assert [line[0] for line in keeper.rest("/history")[1]] == [1]
+
+
+def test_a_failover_before_the_finish_keeps_an_automatic_slot(make_cluster):
+    """S338. The only upgraded standby may not restart for such a slot."""
+    cluster = old_cluster(make_cluster, 17)
+    allow_logical_slots(cluster)
+    primary = cluster.settle()
+    primary.sql("select pg_create_logical_replication_slot('cdc', 'test_decoding')")
+    with cluster.writers(each=False, limit=120) as writers:
+        consumer = Consumer(cluster.multi_dsn(), "cdc", writers.table)
+        consumer.start()
+        try:
+            wait_for(lambda: "cdc" in primary.rest("/slots")[1]["slots"], "the automatic declaration")
+            cluster.cli("slots", "wait", "cdc", limit=300)
+            cluster.settle()
+            upgrade(cluster, *to(18), "--yes")
+            (standby,) = set(cluster.nodes) - {primary, keeper_of(cluster)}
+            wait_for(lambda: slot(primary)["members"][standby.name]["condition"] == "ready", "the standby's copy")
+            primary.kill_all()
+            assert cluster.wait_primary(other_than=primary) is standby
+            writers.wait_writes()
+            writers.pause()
+            consumer.wait_for([op.id for op in writers.ok()])
+        finally:
+            consumer.stop()
 
 
 def test_refusals_of_the_procedure(make_cluster):

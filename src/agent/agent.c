@@ -100,6 +100,7 @@ void agent_run(struct agent *a)
         agent_run_ttl(a, &a->view);
         agent_run_safe_defaults(a, &a->view);
         agent_run_counted(a, &a->view);
+        agent_run_site_alone(a, &a->view);
     }
     agent_run_callbacks(a);
     agent_run_watchdog(a);

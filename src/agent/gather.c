@@ -322,6 +322,8 @@ static void gather_cluster(const struct agent *a, struct ha_view *v)
     v->cluster.site_mode = sites_mode(&a->dynconf);
     snprintf(v->cluster.home, sizeof(v->cluster.home), "%s", sites_home(s));
     snprintf(v->site, sizeof(v->site), "%s", a->config->site != NULL ? a->config->site : "");
+    memcpy(v->cluster.site_alone, s->site_alone, sizeof(v->cluster.site_alone));
+    v->raft.site_is_majority = dcs_site_is_majority(a->cfg.dcs, v->site);
     site_switchover_destination(s, v->cluster.destination, v->cluster.destined);
     v->cluster.config_provisional = v->cluster.config_bootstrapping && agent_awaits_restored_config(a);
     v->sync.needs_standby = !commits_may_go_alone(s, &a->dynconf, s->lock.holder, "");

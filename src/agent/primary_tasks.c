@@ -3,6 +3,7 @@
 #include "failsafe.h"
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/lag.h"
+#include "pgquorum/agent/policy/other_side.h"
 #include "pgquorum/agent/policy/salvage.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/postgres.h"
@@ -112,6 +113,18 @@ void agent_run_ttl(struct agent *a, const struct ha_view *v)
         }
     }
     agent_propose(a, PROPOSAL_TTL, &c);
+}
+
+void agent_run_site_alone(struct agent *a, const struct ha_view *v)
+{
+    const char *site = other_side_site_alone(&v->other_side, v);
+    struct command c = {.type = COMMAND_SITE_ALONE, .site_alone.epoch = v->lock.epoch};
+    char why_not[REASON_LEN];
+
+    if (same_text(site, v->cluster.site_alone) || !dcs_supports(a->cfg.dcs, c.type, why_not))
+        return;
+    snprintf(c.site_alone.site, sizeof(c.site_alone.site), "%s", site);
+    agent_propose(a, PROPOSAL_SITE_ALONE, &c);
 }
 
 /* The status query that follows lets the primary record its position. */

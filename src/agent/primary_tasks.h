@@ -18,6 +18,8 @@ void agent_run_primary(struct agent *a, const struct ha_view *v);
 /* Records the origin of this server's timeline, if that is due (lag.h). */
 void agent_record_origin(struct agent *a, const struct ha_view *v);
 void agent_run_ttl(struct agent *a, const struct ha_view *v);
+/* Records whether this site is in contact with another (other_side.h). */
+void agent_run_site_alone(struct agent *a, const struct ha_view *v);
 /* Requests the checkpoint that follows a promotion. A large one waits a few seconds, unless a rewind needs it. */
 void agent_want_checkpoint(struct agent *a, uint64_t now_ms);
 

@@ -23,6 +23,7 @@ static void agent_proposed(void *ctx, int err, uint64_t index, const char *reaso
         [PROPOSAL_TTL] = "ttl",
         [PROPOSAL_SYNC] = "synchronous set",
         [PROPOSAL_COUNTS] = "members that can be synchronous",
+        [PROPOSAL_SITE_ALONE] = "contact with the other sites",
         [PROPOSAL_SLOT] = "generation of a replication slot",
         [PROPOSAL_FAILSAFE] = "failsafe record",
         [PROPOSAL_PROCEDURE] = "step of a procedure",

@@ -163,7 +163,7 @@ static json_t *lacking(const struct forecast *f, const struct ha_peer *p)
     uint64_t lag = candidate_lag(most_wal(f, p->timeline), p->lsn, p->fork_lsn);
 
     if ((p->obstacles & OBSTACLE_BIT(OBSTACLE_PARTNER_SILENT)) != 0)
-        return json_sprintf("all commits of the other host, if you have run `pgquorum takeover` there%s", slot);
+        return json_sprintf("all commits of the other host or site, if you have run `pgquorum takeover` there%s", slot);
     if (forecast_has_all_commits(f, p))
         return json_sprintf("no acknowledged commit%s", slot);
     if (lag == 0)

@@ -16,6 +16,25 @@ bool dcs_sole_voter(const struct dcs *d)
     return d->engine != NULL && engine_configuration_sole_voter(engine_latest_configuration(d->engine), d->identity.id);
 }
 
+bool dcs_site_is_majority(const struct dcs *d, const char *site)
+{
+    const struct engine_configuration *c;
+    unsigned voters = 0, in_site = 0;
+
+    if (d->engine == NULL || site[0] == 0)
+        return false;
+    c = engine_latest_configuration(d->engine);
+    EACH_OF(c->servers, c->n, server) {
+        const struct state_member *m = state_find_member_id(&d->state, server->id);
+
+        if (server->role != ENGINE_VOTER)
+            continue;
+        voters++;
+        in_site += m != NULL && strcmp(m->site, site) == 0;
+    }
+    return 2 * in_site > voters;
+}
+
 /* Whether this node's log may be compared with others. Until the engine starts, the hello may still have the generation
  * from before a recovery. */
 static bool shows_log(const struct dcs *d)

@@ -287,17 +287,10 @@ static void test_reverted_side_waits_beside_standbys(void **state)
     each_topology(true, beside_standbys);
 }
 
-static bool first_node_leads(struct sim *s)
+/* A side does not lead by itself while the one that was following it is silent (S283). */
+static void override_the_wait(void)
 {
-    return sim_pg_accepts(&s->nodes[0].pg);
-}
-
-/* The primary of a pair does not lead by itself while its synchronous partner is silent (S283). */
-static void override_a_pair_s_wait(void)
-{
-    if (strcmp(topology->layout, "..") != 0)
-        return;
-    require(!sim_until(&sim, BOOT_MS + SOON_MS, first_node_leads), "S283: it waits for its partner");
+    require(!sim_until(&sim, BOOT_MS + SOON_MS, stale_leads), "S283: it waits for the other side");
     sim.nodes[0].revert.overridden = true;
     assert_true(sim_request(&sim.nodes[0], REQUEST_FAILOVER, "", sim.nodes[0].name));
 }
@@ -307,9 +300,9 @@ static void lead_unheard(void)
 {
     cut(true);
     revert_side();
-    override_a_pair_s_wait();
+    override_the_wait();
     EXPECT(BOOT_MS + SOON_MS, stale_leads);
-    commit_entries(open_node(true), 90);
+    commit_entries(open_node(true), 90); /* for longer than boot_timeout, so the next boot waits no more */
     EACH_OF_SIDE(n)
         reboot(n);
     EXPECT(BOOT_MS + SOON_MS, stale_leads);
@@ -501,7 +494,7 @@ static void emptied_after_rotation(void)
         sim_power_off(&sim.nodes[i]);
     EACH_SIM_NODE(n)
         sim_power_on(n);
-    override_a_pair_s_wait();
+    override_the_wait();
     EXPECT(BOOT_MS + SOON_MS, sim_writable);
 }
 

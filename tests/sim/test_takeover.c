@@ -231,8 +231,16 @@ static void test_restarted_side_asks_first(void **state)
     each_layout(restarted);
 }
 
+/* The old side has gone on for a while without the other, and so does not wait for it at its next boot (S283). */
+static void lose_contact(void)
+{
+    cut(true);
+    sim_run(&sim, BOOT_MS + SOON_MS);
+}
+
 static void alone(void)
 {
+    lose_contact();
     for (struct sim_node *n = sim.nodes; n < sim.nodes + sim.nodes_nr; n++)
         sim_power_off(n);
     for (struct sim_node *n = sim.nodes; n < sim.nodes + old_nr; n++) {
@@ -247,8 +255,43 @@ static void test_restarted_side_opens_without_an_answer(void **state)
     each_layout(alone);
 }
 
+static void reboot_old_side(void)
+{
+    for (struct sim_node *n = sim.nodes; n < sim.nodes + old_nr; n++)
+        sim_power_off(n);
+    for (struct sim_node *n = sim.nodes; n < sim.nodes + old_nr; n++)
+        sim_power_on(n);
+}
+
+/* S283. An earlier outage of the link must not count, nor one that begins just before the hosts are lost. */
+static void following(void)
+{
+    if (old_nr == 1)
+        return; /* this pair is asynchronous */
+    lose_contact();
+    cut(false);
+    expect(LONG_MS, sim_healthy);
+    sim_run(&sim, SOON_MS);
+    cut(true);
+    sim_run(&sim, 5000);
+    reboot_old_side();
+    assert_false(sim_until(&sim, LONG_MS, old_side_open));
+    if (sim.setup.seed % 2 == 0)
+        cut(false);
+    else
+        assert_true(sim_request(&sim.nodes[0], REQUEST_FAILOVER, "", sim.nodes[0].name));
+    expect(SOON_MS, old_side_open);
+}
+
+static void test_a_site_that_was_following_is_awaited(void **state)
+{
+    (void)state;
+    each_layout(following);
+}
+
 static void late_contact(void)
 {
+    lose_contact();
     for (struct sim_node *n = sim.nodes; n < sim.nodes + old_nr; n++)
         sim_power_off(n);
     take_over();
@@ -304,6 +347,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_data_that_is_mounted_late_keeps_its_commits),
         cmocka_unit_test(test_restarted_side_asks_first),
         cmocka_unit_test(test_restarted_side_opens_without_an_answer),
+        cmocka_unit_test(test_a_site_that_was_following_is_awaited),
         cmocka_unit_test(test_commits_without_an_answer_are_kept),
         cmocka_unit_test(test_power_cuts_during_a_takeover),
     };

@@ -18,7 +18,7 @@ static uint64_t random_next(uint64_t *seed)
     return *seed;
 }
 
-enum { COMMAND_LAST = COMMAND_ONE_DISK };
+enum { COMMAND_LAST = COMMAND_SITE_ALONE };
 
 /* One command of each type with every field set; what it points to is borrowed. */
 static void sample(enum command_type type, struct command *c)
@@ -166,6 +166,10 @@ static void sample(enum command_type type, struct command *c)
     case COMMAND_ONE_DISK:
         c->one_disk.epoch = 5;
         c->one_disk.expected_version = 12;
+        break;
+    case COMMAND_SITE_ALONE:
+        c->site_alone.epoch = 5;
+        strcpy(c->site_alone.site, "east");
         break;
     case COMMAND_SLOT_AUTOMATIC:
         c->slot.expected_generation = 70;

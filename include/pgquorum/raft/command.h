@@ -17,7 +17,7 @@
  * A command carries the format that introduced its type; COMMAND_FORMAT is the newest one known. To add a type, see
  * docs/internals/raft-storage.md, "Command formats". */
 
-enum { COMMAND_FORMAT = 5, COMMAND_TAGS_MAX = 8192 /* bytes of a member's tags as JSON */ };
+enum { COMMAND_FORMAT = 6, COMMAND_TAGS_MAX = 8192 /* bytes of a member's tags as JSON */ };
 
 enum command_type { /* on disk: never renumber or reuse */
     COMMAND_NOOP = 1,
@@ -61,10 +61,12 @@ enum command_type { /* on disk: never renumber or reuse */
     COMMAND_CONFIG_FRACTIONAL = 37, /* CONFIG that sets a fractional ttl; from then on, fractions are not rounded */
     /* format 4, closed */
     COMMAND_SLOT_AUTOMATIC = 38, /* SLOT that also sets or removes the slot_declaration; compare-and-set */
-    /* format 5 */
+    /* format 5, closed */
     COMMAND_SAFE_DEFAULTS = 39, /* from now on, a key that the configuration lacks has its safe default */
     COMMAND_COUNTS = 40,        /* whether a member can be synchronous (second_copy.h) */
     COMMAND_ONE_DISK = 41,      /* the owner accepts commits on one disk, until a standby is synchronous */
+    /* format 6 */
+    COMMAND_SITE_ALONE = 42, /* the primary's site has lost contact with all others, or has it again (other_side.h) */
 };
 
 enum member_role { /* on disk and on the wire: never renumber */
@@ -263,6 +265,10 @@ struct command {
             uint64_t epoch;
             uint64_t expected_version; /* of the synchronous set, which it empties */
         } one_disk;
+        struct {
+            uint64_t epoch;
+            char site[NAME_LEN]; /* "": it is in contact again */
+        } site_alone;
     };
 };
 

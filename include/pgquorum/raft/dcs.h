@@ -117,6 +117,7 @@ unsigned dcs_peers(const struct dcs *d, struct dcs_peer *ret, unsigned max);
          (p) < p##_end; (p)++)
 const struct peer_info *dcs_stranger(const struct dcs *d); /* peers_stranger() */
 bool dcs_sole_voter(const struct dcs *d);
+bool dcs_site_is_majority(const struct dcs *d, const char *site); /* whether its members alone have most of the votes */
 /* That node has shown committed entries which this one does not have, or not yet. */
 bool dcs_lacks_entries_of(const struct dcs *d, const struct peer_info *peer);
 /* The worst for this node. `gives_way` is set only while the other node keeps answering. */

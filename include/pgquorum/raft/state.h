@@ -179,6 +179,7 @@ struct state {
     struct state_status status;
     struct state_sync sync;
     bool one_disk_accepted; /* by the owner, until `sync` has a standby (second_copy.h) */
+    char site_alone[NAME_LEN]; /* the site that has gone on without contact with any other (other_side.h); "" none */
     /* The set that counted when the lock was granted in sync_before_epoch: it counts again when the holder gives the lock
      * back without having opened. */
     struct state_sync sync_before;

@@ -46,7 +46,7 @@ static const struct rule {
     {OBSTACLE_GAVE_WAY, NOW, "gave_way", "its history has diverged from that of another member, which leads"},
     {OBSTACLE_REFUSED, ACTING & ~FAILOVER, "refused", "another member refuses it, and may have newer data"},
     {OBSTACLE_PARTNER_SILENT, ACTING & ~FAILOVER, "partner_silent",
-     "the other host does not answer, and may have taken over"},
+     "the other host or site does not answer, and may have taken over"},
     {OBSTACLE_WATCHDOG, NOW, "watchdog", "its guard or the required watchdog is not usable"},
     {OBSTACLE_REINIT, ACTING & ~FAILOVER, "reinit", "its data directory is being reinitialized"},
     {OBSTACLE_DIVERGED, ACTING & ~FAILOVER, "diverged",

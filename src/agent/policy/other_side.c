@@ -4,6 +4,7 @@
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/postgres.h"
 #include "pgquorum/base/array.h"
+#include "pgquorum/base/text.h"
 
 #include <assert.h>
 #include <string.h>
@@ -73,12 +74,20 @@ static bool awaits_answer(const struct other_side *o, const struct ha_view *v)
     return silent;
 }
 
-/* A partner in the synchronous set has every commit, so the owner may well have let it take over (S283). */
+/* Whether `p` is of a side that was following this one when that went down, as far as the replicated state tells. */
+static bool was_following(const struct ha_view *v, const struct ha_peer *p)
+{
+    if (in_other_site(v, p) && v->raft.site_is_majority && !same_text(v->cluster.site_alone, v->site))
+        return true;
+    return v->raft.sole_voter && v->dynconf->vote_follows_primary && p->in_sync && !p->standby_site;
+}
+
+/* A side that was following has the commits, so the owner may well have let it take over (S283). */
 static bool needs_partner(const struct other_side *o, const struct ha_view *v)
 {
-    if (o->accepted || !v->raft.sole_voter || !v->dynconf->vote_follows_primary || v->dynconf->boot_timeout_ms == 0)
+    if (o->accepted || v->dynconf->boot_timeout_ms == 0)
         return false;
-    return ANY_OF(v->peers, v->peers_nr, p, p->in_sync && !p->standby_site && p->standing != STANDING_PEER_STALE);
+    return ANY_OF(v->peers, v->peers_nr, p, was_following(v, p) && p->standing != STANDING_PEER_STALE);
 }
 
 static enum other_side_phase starting_phase(const struct other_side *o, const struct ha_view *v)
@@ -105,10 +114,29 @@ static bool sees_leader(const struct ha_view *v)
     return ANY_OF(v->peers, v->peers_nr, p, agrees(p) && (p->primary || p->standby_leader));
 }
 
+static bool hears_other_site(const struct ha_view *v)
+{
+    return ANY_OF(v->peers, v->peers_nr, p, p->fresh && in_other_site(v, p));
+}
+
+/* A failing site often loses its link some seconds before its hosts, so a short silence does not count. */
+const char *other_side_site_alone(const struct other_side *o, const struct ha_view *v)
+{
+    uint64_t silent_since_ms = o->other_site_ms > v->raft.ready_since_ms ? o->other_site_ms : v->raft.ready_since_ms;
+
+    if (hears_other_site(v) || !ANY_OF(v->peers, v->peers_nr, p, in_other_site(v, p)))
+        return "";
+    if (!v->raft.site_is_majority || !pg_is_open(v->pg) || v->dynconf->boot_timeout_ms == 0)
+        return v->cluster.site_alone;
+    return v->now_ms >= silent_since_ms + v->dynconf->boot_timeout_ms ? v->site : v->cluster.site_alone;
+}
+
 void other_side_advance(struct other_side *o, const struct ha_view *v, const struct ha_event *e)
 {
     if (e->kind != EVENT_VIEW)
         return;
+    if (hears_other_site(v))
+        o->other_site_ms = v->now_ms;
     if (v->raft.dispute.standing >= STANDING_REFUSED)
         memcpy(o->cause, v->raft.dispute.text, sizeof(o->cause));
     if (v->raft.dispute.gives_way) {

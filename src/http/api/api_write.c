@@ -123,7 +123,7 @@ static void reply_restart_refused(struct http_request *r, int err, const char *w
         reply_text(r, 503, "restart failed: this primary has no lease, which needs a majority of the voters, so "
                            "it could not accept writes again");
     else if (err == ERR_REFUSED && words == NULL)
-        reply_text(r, 503, "restart failed: the other host does not answer, and may have taken over; "
+        reply_text(r, 503, "restart failed: the other host or site does not answer, and may have taken over; "
                            "see pgquorum explain");
     else if (words != NULL && words[0] != 0)
         reply_failure(r, 503, "restart failed: ", words);

@@ -134,6 +134,7 @@ static const struct {
     [COMMAND_COUNTS] = {"counts",
                         FIELDS{U64(counts.epoch), TEXT(counts.name), U64(counts.node_id), BOOL(counts.counts), END}},
     [COMMAND_ONE_DISK] = {"one_disk", FIELDS{U64(one_disk.epoch), U64(one_disk.expected_version), END}},
+    [COMMAND_SITE_ALONE] = {"site_alone", FIELDS{U64(site_alone.epoch), TEXT(site_alone.site), END}},
 };
 enum { COMMAND_TYPES = sizeof command_table / sizeof command_table[0] };
 
@@ -151,7 +152,8 @@ static const struct {
     [2] = {COMMAND_TOKEN_USE, 11},         /* closed by 0.2.0 */
     [3] = {COMMAND_CONFIG_FRACTIONAL, 12}, /* closed by 0.3.0 */
     [4] = {COMMAND_SLOT_AUTOMATIC, 13},    /* closed by 0.8.0 */
-    [5] = {UINT8_MAX, 14},
+    [5] = {COMMAND_ONE_DISK, 14},          /* closed by 0.9.0 */
+    [6] = {UINT8_MAX, 15},
 };
 _Static_assert(COMMAND_FORMAT < sizeof formats / sizeof formats[0], "every format has a row");
 

@@ -1,6 +1,7 @@
 #include "pgquorum/raft/sites.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/raft/state.h"
+#include "state_private.h"
 
 #include <string.h>
 
@@ -38,4 +39,12 @@ bool sites_commits_survive(const struct state *s, const char *site)
     for (unsigned i = 0; i < s->sync.standbys_nr; i++)
         outside += sites_differ(site_of(s, s->sync.standbys[i]), site);
     return s->sync.active && (outside > s->sync.quorum || sites_differ(site_of(s, s->sync.primary), site));
+}
+
+unsigned state_rule_site_alone(struct state *s, struct command *c, struct state_result *ret)
+{
+    if (!state_held_at(s, c->site_alone.epoch, ret))
+        return 0;
+    memcpy(s->site_alone, c->site_alone.site, sizeof(s->site_alone));
+    return STATE_MEMBERS;
 }

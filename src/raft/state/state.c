@@ -84,6 +84,7 @@ static const struct {
     [COMMAND_SAFE_DEFAULTS] = {state_rule_safe_defaults, ORDER_NONE},
     [COMMAND_COUNTS] = {state_rule_counts, ORDER_NONE},
     [COMMAND_ONE_DISK] = {state_rule_one_disk, ORDER_NONE},
+    [COMMAND_SITE_ALONE] = {state_rule_site_alone, ORDER_NONE},
 };
 
 static struct state_proposer *proposer_find(const struct state *s, uint64_t proposer)

@@ -238,6 +238,8 @@ static json_t *cluster_json(const struct state *s)
     json_add_true(object, "fractional_ttl", s->fractional_ttl);
     json_add_true(object, "safe_defaults", s->safe_defaults);
     json_add_true(object, "one_disk_accepted", s->one_disk_accepted);
+    if (s->site_alone[0] != 0)
+        put_text(object, "site_alone", s->site_alone);
     put_number(object, "index", s->index);
     return object;
 }

@@ -63,6 +63,7 @@ int state_history_reserve(struct state *s);
 
 /* second_copy.c */
 state_rule state_rule_counts, state_rule_one_disk;
+state_rule state_rule_site_alone;
 /* The synchronous set has just been emptied, by a command in which the owner has accepted that. */
 void state_accept_one_disk(struct state *s);
 

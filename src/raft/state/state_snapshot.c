@@ -298,6 +298,12 @@ static const struct field state_fields_14[] = {
     END,
 };
 
+/* Since version 15: state that only commands of format 6 set. */
+static const struct field state_fields_15[] = {
+    TEXT(state, site_alone),
+    END,
+};
+
 static bool has_tokens(const struct state *s)
 {
     return s->tokens.records_nr > 0 || s->tokens.joiners_nr > 0;
@@ -432,6 +438,8 @@ void state_snapshot(const struct state *s, struct buf *out)
         fields_encode(state_fields_13, s, out);
     if (version >= 14)
         fields_encode(state_fields_14, s, out);
+    if (version >= 15)
+        fields_encode(state_fields_15, s, out);
     if (!out->failed)
         buf_u32(out, crc32c(0, out->bytes + start, out->len - start));
 }
@@ -468,6 +476,8 @@ int state_restore(struct state *s, const void *bytes, size_t len)
         rv = fields_decode(state_fields_13, &r, &fresh);
     if (rv == 0 && version >= 14)
         rv = fields_decode(state_fields_14, &r, &fresh);
+    if (rv == 0 && version >= 15)
+        rv = fields_decode(state_fields_15, &r, &fresh);
     if (rv == 0 && (fresh.cluster.format > COMMAND_FORMAT || version != format_snapshot_version(fresh.cluster.format)))
         rv = ERR_MALFORMED;
     if (rv == 0 && (!reader_done(&r) || !state_valid(&fresh)))

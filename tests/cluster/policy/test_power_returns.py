@@ -43,7 +43,7 @@ def test_the_primary_of_a_pair_boots_alone(make_cluster):
     old.sql("create table t (n int)")
 
     def waits_for_its_partner(node):
-        says(node, "the other host does not answer, and may have taken over")
+        says(node, "the other host or site does not answer, and may have taken over")
         wait_for(lambda: node.value("select now() - pg_postmaster_start_time() > '5s'"), "several times boot_timeout")
         assert node.value("select pg_is_in_recovery()")
         assert f"pgquorum failover --candidate {node}" in cluster.cli("explain", node=node, check=False).stdout

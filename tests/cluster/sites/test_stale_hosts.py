@@ -1,6 +1,7 @@
 """A host or site that is a majority by itself returns with an outdated disk (S102 to S107)."""
 
 import os
+import re
 import shutil
 
 import pytest
@@ -225,3 +226,39 @@ def test_a_whole_site_is_reverted(make_cluster):
         wait_reason(node, "gave_way")
     wait_primary(west)
     assert rows(west) == [1, 2]
+
+
+def test_a_lost_site_boots_before_its_link(make_cluster):
+    """S283. Here the link is down because the other site's host is."""
+    cluster = site_cluster(make_cluster, {"east": 2, "west": 1}, mode="standby", options=["--ttl", "3"])
+    *east, west = prepare(cluster)
+
+    def reboot_east():
+        for node in east:
+            node.kill_all()
+        for node in east:
+            node.start()
+
+    configure(cluster, "-s", "boot_timeout=5")
+    for node in east:
+        node.kill_all()
+    west.kill_all()
+    reboot_east()
+    for node in east:
+        wait_reason(node, "start_awaits_partner")
+    wait_for(lambda: east[0].value("select now() - pg_postmaster_start_time() > '10s'"), "twice boot_timeout")
+    assert all(node.value("select pg_is_in_recovery()") for node in east)
+    advice = re.search(r"pgquorum (failover --candidate \w+)", cluster.cli("explain", node=east[0], check=False).stdout)
+    cluster.cli(*advice[1].split(), "--force", node=east[0])
+
+    wait_for(lambda: all(site_alone(node) == "east" for node in east), "the record that the site goes on alone")
+    reboot_east()
+    wait_for(lambda: any(node.status("/primary") == 200 for node in east), "a primary without an answer")
+
+    west.start()
+    wait_for(lambda: all(site_alone(node) is None for node in east), "the record to end")
+    assert rows(cluster.settle()) == [1]
+
+
+def site_alone(node: Host) -> str | None:
+    return node.rest("/state")[1]["cluster"].get("site_alone")

@@ -7,14 +7,14 @@
  * was replaced while it was down, or reverted to a snapshot. Only the other side can tell it.
  *
  *   CALLING -> WAITING -> FREE -> STARTED    once it leads or follows a primary, or by a manual failover to it
- *              SILENT                        instead of the second and third, for a synchronous partner (S283)
+ *              SILENT                        instead of the second and third, if the other side was following (S283)
  *         REFUSED                            instead of the first three, while a refusal stands (S102)
  *   any -> GAVE_WAY -> STARTED               the latter in the same ways, once the rival is gone (S105) */
 enum other_side_phase {
     OTHER_SIDE_FREE,    /* there is no other side, it has answered, or boot_timeout is over */
     OTHER_SIDE_CALLING, /* the first attempt to reach it, or the comparison of the logs, has not ended */
     OTHER_SIDE_WAITING, /* the other side is silent, and gets boot_timeout to answer (R7) */
-    OTHER_SIDE_SILENT,  /* the partner is in the synchronous set and may have taken over, so only its answer will do */
+    OTHER_SIDE_SILENT,  /* the other side was following and may have taken over, so only its answer will do */
     OTHER_SIDE_REFUSED,
     OTHER_SIDE_STARTED,
     OTHER_SIDE_GAVE_WAY, /* the other side leads with another history, so PostgreSQL stays stopped here */
@@ -23,10 +23,15 @@ enum other_side_phase {
 struct other_side {
     enum other_side_phase phase;
     bool accepted;          /* since the agent's start, a member of the other side has accepted this node */
+    uint64_t other_site_ms; /* when a member of another site was last in contact; 0 never */
     char cause[REASON_LEN]; /* of REFUSED and GAVE_WAY */
 };
 
 void other_side_advance(struct other_side *o, const struct ha_view *v, const struct ha_event *e);
+
+/* What the holder of the leader lock is to record as `state.site_alone`. A site that boots cannot otherwise know whether
+ * the other one was following when it went down. Without the record it waits, so a late record is safe. */
+const char *other_side_site_alone(const struct other_side *o, const struct ha_view *v);
 
 static inline bool other_side_unheard(const struct other_side *o)
 {

@@ -123,6 +123,7 @@ struct ha_raft {
     bool barred;     /* the failsafe record does not allow this node the lock */
     bool unmet;      /* since the start, members were neither heard nor found unreachable: they may know more */
     bool sole_voter;
+    bool site_is_majority; /* dcs_site_is_majority() of this node's site */
     struct dispute dispute;   /* dcs_worst_dispute() */
     char waiting[REASON_LEN]; /* formation: for whom */
     unsigned founders_nr;     /* nodes of the first list, ourselves included; 0 unknown */
@@ -179,6 +180,7 @@ struct ha_cluster {
     bool request_due;          /* the request's scheduled time is reached, or it has none */
     enum site_mode site_mode;  /* sites_mode() */
     char home[NAME_LEN];       /* sites_home() */
+    char site_alone[NAME_LEN]; /* as in struct state */
     char destination[NAME_LEN], destined[NAME_LEN]; /* site_switchover_destination() */
 };
 

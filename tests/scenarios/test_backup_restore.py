@@ -3,7 +3,7 @@
 from pathlib import Path
 
 from lab.features.backups import archive, backed_up_cluster, backup, backup_json
-from lab.features.configuration import configure
+from lab.features.configuration import configure, set_in_auto_conf
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.procedures import application, assert_rows, base_backups, fail_over, ids, postmasters
 from lab.features.restore import beside, insert, prepare, record, refused, restore, rows
@@ -69,7 +69,7 @@ def test_restore_in_place(make_cluster):
 
         with step("a standby prepares the copy while the primary serves"):
             for node in cluster.nodes:
-                node.sql("alter system set work_mem = '7MB'")
+                set_in_auto_conf(node, "work_mem", "7MB")
             copies, worker = base_backups(cluster), prepare(cluster, target)
             query = "select sum(n), current_setting('listen_addresses'), current_setting('archive_mode') from t"
             assert restore(cluster, "psql", "--", "-Atc", query, node=worker).stdout == "3||off\n"
@@ -133,7 +133,7 @@ def test_restore_in_a_new_directory(make_cluster):
                         "insert into people values (1)")
             _, kept = moment(primary, writers, "select pg_create_restore_point('then'); drop table t")
             primary.sql("delete from teams")
-            primary.sql("alter system set work_mem = '7MB'")
+            set_in_auto_conf(primary, "work_mem", "7MB")
 
         with step("the primary prepares a copy beside its data"):
             assert f"backup {label} on member {primary}" in restore(cluster, "--to-point", "then", "--force").stdout

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from lab.features.certificates import SHARED, Authority
-from lab.features.configuration import cli, configure, edit
+from lab.features.configuration import cli, configure, edit, set_in_auto_conf
 from lab.features.damaged_pages import CONTENTS, damage, fill, kept_data, scrub
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.procedures import everywhere, refusal, restart_agent
@@ -122,7 +122,7 @@ def monitoring_asks_every_member(cluster, leader, writers):
 
 def edit_config_reports_each_setting(cluster, leader, writers):
     before = cluster.cli("show-config").stdout
-    leader.sql("alter system set cpu_tuple_cost = 0.02")
+    set_in_auto_conf(leader, "cpu_tuple_cost", "0.02")
     change = ["-s", "synchronus_mode=on", "-s", "work_mem=16MB", "-p", "wrok_mem=1MB", "-p", "temp_buffers=9MB",
               "-p", "max_connections=120", "-s", "promotion_timeout=20", "-p", "cpu_tuple_cost=0.03",
               "-p", "unix_socket_directories=/tmp"]

@@ -2,6 +2,7 @@
 
 import pytest
 
+from lab.features.configuration import set_in_auto_conf
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.major_upgrade import (amcheck, assert_version, contents, fill, keeper_of, major_on_disk, old_cluster,
                                         record, refused, to, upgrade)
@@ -23,7 +24,7 @@ def test_major_upgrade(make_cluster):
     primary.sql("create extension hstore version '1.4'; create table p (n int) partition by range (n);"
                 "create table c partition of p default with (autovacuum_enabled = off); insert into p values (1)")
     for node, value in ((primary, "5MB"), (standby, "6MB")):
-        node.sql("alter system set work_mem = %s", value)
+        set_in_auto_conf(node, "work_mem", value)
 
     def assert_data(version, nodes, discarded=frozenset()):
         leader = cluster.settle(nodes)

@@ -4,6 +4,7 @@ import glob
 from pathlib import Path
 
 from lab.features.backups import archive, assert_restorable, backed_up_cluster, backup, rows
+from lab.features.configuration import configure
 from lab.features.findings import in_doctor, seen_everywhere
 from lab.features.kept_commits import pg_ctl
 from lab.processes import thaw, wait_for
@@ -13,8 +14,7 @@ def start(make_cluster):
     """Without archive_timeout, all promotions of a test begin in one segment."""
     cluster = backed_up_cluster(make_cluster)
     primary = cluster.primary()
-    primary.sql("alter system set archive_timeout = 0")
-    primary.sql("select pg_reload_conf()")
+    configure(cluster, "-p", "archive_timeout=0")
     primary.sql("select pg_switch_wal()")
     primary.sql("create table t as select 1 as n")
     cluster.wait_caught_up()

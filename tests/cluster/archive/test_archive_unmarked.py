@@ -16,6 +16,7 @@ from lab.backends.vip import CabledHost, VipCluster
 from lab.features import pgbackrest, stored
 from lab.features.archive import Archive, digest
 from lab.features.backups import UNSCHEDULED, archive, assert_restorable, backed_up_cluster, backup, new_directory
+from lab.features.configuration import set_in_auto_conf
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.received_wal import archived, outgrow
 from lab.host import init_cluster
@@ -128,7 +129,7 @@ def test_switch_back(make_cluster):
 @cabled
 def test_marked_segment_that_the_archive_lacks_is_archived_without_its_tail(make_cluster):
     cluster, first, other, slow = start(make_cluster)
-    first.sql("alter system set archive_command = 'false'")
+    set_in_auto_conf(first, "archive_command", "false")
     first.sql("select pg_reload_conf()")
     wait_for(lambda: first.value("show archive_command") == "false", "the failing command")
     name = cut_off(cluster, first, slow)

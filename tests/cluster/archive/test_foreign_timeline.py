@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from lab import processes
+from lab.features.configuration import set_in_auto_conf
 from lab.features.history_files import (base_backup, local, name, offered, recovered_rows, text,
                                         try_out, wait_archived, with_archive, write)
 from lab.plain_postgres import bin_dir
@@ -241,7 +242,7 @@ def test_edit_of_an_included_restore_command(make_cluster):
     standby.process.send_signal(signal.SIGHUP)
     wait_filtered("false first %f")
     cluster.wait_healthy()
-    standby.sql("alter system set restore_command = 'false altered %f'")
+    set_in_auto_conf(standby, "restore_command", "false altered %f")
     set_in_base_conf(standby, "false second %f")
     standby.sql("select pg_reload_conf()")
     wait_filtered("false second %f")

@@ -1,7 +1,7 @@
 """The alarm about archiving lasts until the running server archives again, whatever its files say."""
 
 from lab.features.backups import archive, assert_restorable, backed_up_cluster, backup
-from lab.features.configuration import configure
+from lab.features.configuration import configure, set_in_auto_conf
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.restore import insert
 from lab.story import step
@@ -20,7 +20,7 @@ def test_the_alarm_follows_the_running_server(make_cluster):
         cluster.settle()
 
     with step("a command that was reset stays in effect until a reload"):
-        node.sql("ALTER SYSTEM SET archive_command = 'false'")
+        set_in_auto_conf(node, "archive_command", "false")
         node.sql("SELECT pg_reload_conf()")
         expect_alarm("ALTER SYSTEM RESET archive_command")
         node.sql("ALTER SYSTEM RESET archive_command")
@@ -30,7 +30,7 @@ def test_the_alarm_follows_the_running_server(make_cluster):
         archive(cluster)
 
     with step("archive_mode stays off until a restart, which the owner's own reload shows as pending"):
-        node.sql("ALTER SYSTEM SET archive_mode = off")
+        set_in_auto_conf(node, "archive_mode", "off")
         restart()
         expect_alarm("ALTER SYSTEM RESET archive_mode")
         insert(cluster, 1)

@@ -11,6 +11,7 @@ import pytest
 from lab import isolation
 from lab.features import s3
 from lab.features.backups import UNSCHEDULED, backup, backup_json, new_directory
+from lab.features.configuration import set_in_auto_conf
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.host import CHECK_FAILED, Host, init_cluster, token
 from lab.plain_postgres import bin_dir
@@ -152,7 +153,7 @@ def test_own_archiving_is_not_replaced_unasked(make_cluster):
         query = "select count(*) from pg_file_settings where name = 'archive_command' and setting = %s"
         wait_for(lambda: node.value(query, value), f"archive_command = {value}")
 
-    node.sql("alter system set archive_command = 'true altered'")
+    set_in_auto_conf(node, "archive_command", "true altered")
     refused(cluster, "ALTER SYSTEM RESET archive_command", replace)
     node.sql("alter system reset archive_command")
     undo = node.edit({"postgresql": {"parameters": {"archive_command": "true local"}}})
@@ -173,7 +174,7 @@ def test_own_archiving_is_not_replaced_unasked(make_cluster):
 
     # One that is set later keeps WAL from the repository.
     check_often(cluster)
-    node.sql("alter system set archive_command = 'true altered'")
+    set_in_auto_conf(node, "archive_command", "true altered")
     seen_everywhere(node, "repository_unusable", "wrong", node, "ALTER SYSTEM")
     node.sql("alter system reset archive_command")
     cluster.cli("edit-config", "--force", "--pg", "archive_mode=off")

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from lab.features.configuration import cli, edit, start_again, started, store
+from lab.features.configuration import cli, edit, set_in_auto_conf, start_again, started, store
 from lab.features.replicas import wait_listed
 from lab.processes import run, wait_for
 
@@ -104,7 +104,7 @@ def test_fallback_covers_alter_system(make_cluster, name, value):
     cluster, node = started(make_cluster)
     wait_for(Path(node.raft, "postgresql-in-effect.json").exists, "the record")
     wait_for(lambda: node.rest("/config-status")[1]["loaded"], "the first report")
-    node.sql(f"alter system set {name} = {value}")
+    set_in_auto_conf(node, name, value)
     start_again(cluster, node)
     wait_listed(cluster, f"previous value kept for {name}")
 

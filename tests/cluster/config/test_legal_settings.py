@@ -11,6 +11,7 @@ import pytest
 
 from lab import processes
 from lab.cluster import PASSWORD
+from lab.features.configuration import configure
 from lab.features.synchronous import names, wait_standbys
 from lab.processes import wait_for
 
@@ -92,12 +93,10 @@ def test_session_defaults(make_cluster):
 
 def test_base_backup_with_a_login_delay(make_cluster):
     cluster = make_cluster(size=2, ttl=10).start()
-    primary = cluster.wait_healthy()
+    cluster.wait_healthy()
     (standby,) = cluster.standbys()
     same_data = standby.watch_data()
-    with primary.connect().cursor() as cursor:
-        cursor.execute("alter system set post_auth_delay = 60")
-        cursor.execute("select pg_reload_conf()")
+    configure(cluster, "-p", "post_auth_delay=60")
     cluster.cli("reinit", cluster.scope, standby.name, "--force")
     wait_for(lambda: not same_data() and standby.status("/health") == 200, "a new copy", 40)
 

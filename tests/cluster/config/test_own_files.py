@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from lab.features.backups import archive, backed_up_cluster, backup, backup_json
-from lab.features.configuration import configure
+from lab.features.configuration import configure, set_in_auto_conf
 from lab.features.findings import in_api, seen_everywhere
 from lab.features.replicas import receivers_frozen
 from lab.features.synchronous import BLOCK, names, record, wait_standbys
@@ -41,7 +41,7 @@ def wait_restored(node, name, text):
 def test_each_overwriting_is_undone_and_reported(make_cluster):
     cluster = init_cluster(make_cluster, size=1)
     node, = cluster.nodes
-    node.sql("alter system set work_mem = '7MB'")
+    set_in_auto_conf(node, "work_mem", "7MB")
     base = Path(node.data, "postgresql.base.conf")
     base.write_text(own := base.read_text() + "temp_buffers = '9MB'\n")
     node.sql("select pg_reload_conf()")

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from lab.features.canceled_commits import has_module
-from lab.features.configuration import configure, store
+from lab.features.configuration import configure, set_in_auto_conf, store
 from lab.host import init_cluster
 from lab.postgres_versions import programs_of
 from lab.processes import wait_for
@@ -38,7 +38,7 @@ def test_alter_system_that_needs_the_other_files(make_cluster):
     cluster = init_cluster(make_cluster, size=1)
     node = cluster.primary()
     configure(cluster, "-p", "max_connections=200")
-    node.sql("alter system set superuser_reserved_connections = 120")
+    set_in_auto_conf(node, "superuser_reserved_connections", "120")
     cluster.cli("restart", node.name, "--force")
     cluster.settle()
     assert node.value("show superuser_reserved_connections") == "120" and has_module(node)

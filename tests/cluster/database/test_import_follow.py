@@ -15,6 +15,7 @@ import psycopg2
 import pytest
 
 from lab.features.backups import INIT, archive, backed_up_cluster, backup
+from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.features.imports import PASSWORD, SETTINGS, Source, database, source_of, traces
 from lab.features.procedures import terminal
@@ -313,7 +314,7 @@ MOVES = {
 def test_a_slot_that_somebody_has_moved(make_cluster: Any, version: int) -> None:
     cluster = with_long_lease(init_cluster(make_cluster, size=1, bin_dir=programs_of(version)))
     (node,) = cluster.nodes
-    query(node.dsn(), "ALTER SYSTEM SET wal_retrieve_retry_interval = '200ms'", "SELECT pg_reload_conf()")
+    configure(node.cluster, "-p", "wal_retrieve_retry_interval=200ms")
 
     def refusals() -> int:
         return int(node.whole_log().count("is not where the import has left it"))
@@ -363,7 +364,7 @@ def test_a_slot_that_somebody_has_moved(make_cluster: Any, version: int) -> None
 @pytest.mark.parametrize("version", [13, 15, 18])
 def test_a_source_that_is_reverted_to_a_snapshot(make_cluster: Any, version: int) -> None:
     (node,) = with_long_lease(init_cluster(make_cluster, size=1, bin_dir=programs_of(version))).nodes
-    query(node.dsn(), "ALTER SYSTEM SET wal_retrieve_retry_interval = '200ms'", "SELECT pg_reload_conf()")
+    configure(node.cluster, "-p", "wal_retrieve_retry_interval=200ms")
 
     def insert(rows: int) -> None:
         source.sql(f"INSERT INTO t (n) SELECT generate_series(1, {rows})")

@@ -14,6 +14,7 @@ import pytest
 
 from lab import processes
 from lab.backends.disks import Disk
+from lab.features.configuration import set_in_auto_conf
 from lab.processes import popen_user, run_user, wait_for
 
 SECONDS = float(os.environ.get("PGQUORUM_OVERLOAD_SECONDS", "600"))
@@ -94,7 +95,7 @@ def slow_authentication(stack, node):
     own = stack.enter_context(contextlib.closing(node.connect())).cursor()
     for _ in range(20):
         stack.enter_context(socket.create_connection((node.address, node.pg_port)))
-    own.execute("alter system set pre_auth_delay = 30")
+    set_in_auto_conf(node, "pre_auth_delay", "30")  # the agent could not apply its removal
     own.execute("select pg_reload_conf()")
     stack.callback(own.execute, "select pg_reload_conf()")
     stack.callback(own.execute, "alter system reset pre_auth_delay")

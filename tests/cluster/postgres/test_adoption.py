@@ -13,6 +13,7 @@ import pytest
 from psycopg2.extras import PhysicalReplicationConnection
 
 from lab.cluster import PASSWORD
+from lab.features.configuration import set_in_auto_conf
 from lab.plain_postgres import PlainPostgres
 from lab.processes import freeze, thawing, wait_for
 
@@ -144,7 +145,7 @@ def test_record_follows_a_value_set_while_the_agent_was_down(make_cluster):
         cluster.cli("pause", "--wait")
         primary.kill_agent()
         standby.kill_postmaster()
-        primary.sql("alter system set synchronous_standby_names = 'outsider'")
+        set_in_auto_conf(primary, "synchronous_standby_names", "outsider")
         primary.sql("select pg_reload_conf()")
         primary.start()
         wait_for(lambda: "keeping synchronous_standby_names = 'outsider'" in primary.log(), "the inherited value")

@@ -5,6 +5,7 @@ import shutil
 
 import pytest
 
+from lab.features.configuration import set_in_auto_conf
 from lab.features.divergence import remove_wal
 from lab.features.findings import seen_everywhere
 from lab.features.member_slots import findings
@@ -75,7 +76,7 @@ def test_wal_comes_from_another_standby(make_cluster):
     cluster = make_cluster(dcs=SETTINGS)
     primary = cluster.start().wait_healthy()
     absent, other = cluster.standbys()
-    other.sql("alter system set wal_keep_size = '1GB'")
+    set_in_auto_conf(other, "wal_keep_size", "1GB")
     other.sql("select pg_reload_conf()")
     same_data = absent.watch_data()
     leave_behind(cluster, absent, [primary])

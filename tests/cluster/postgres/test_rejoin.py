@@ -9,6 +9,7 @@ import pytest
 import yaml
 
 from lab.cluster import ROOT
+from lab.features.configuration import configure
 from lab.features.replicas import wait_listed
 from lab.features.scripts import own_binaries
 from lab.plain_postgres import bin_dir
@@ -169,8 +170,7 @@ def test_rewind_keeps_the_wal_from_the_redo_point(make_cluster):
         checkpoint = pool.submit(old.sql, f"select {backup}({arguments})")
         wait_for(lambda: old.sql("select 1 from pg_stat_activity where wait_event = 'CheckpointDone'"), "a checkpoint")
         fill_segments(old)
-        old.sql("alter system set checkpoint_completion_target = 0")
-        old.sql("select pg_reload_conf()")
+        configure(cluster, "-p", "checkpoint_completion_target=0")
         checkpoint.result()
     diverge(cluster, old)
     old.start()

@@ -29,10 +29,9 @@ def application(make_cluster, size=2):
     """The test looks into the shared buffers from another database."""
     cluster = init_cluster(make_cluster, size, witness=size == 2, options=["--ttl=20"])
     primary = cluster.settle()
-    configure(cluster, "-s", "warm_standbys=false")
+    configure(cluster, "-s", "warm_standbys=false", "-p", "autovacuum=off")
     primary.sql('create database "' + DATABASE.replace('"', '""') + '"')
     primary.sql("create extension pg_buffercache")
-    primary.sql("alter system set autovacuum = off")
     fill(primary, '"Hot one"')
     return cluster, primary, next(node for node in cluster.databases() if node is not primary)
 

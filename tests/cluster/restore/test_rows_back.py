@@ -539,8 +539,7 @@ def test_logins_limits_and_a_dropped_database(make_cluster):
         assert "the 30 rows" in table(cluster, "one")
 
     with step("no login only asks for the version"):
-        primary.sql("alter system set log_connections = on")
-        primary.sql("select pg_reload_conf()")
+        configure(cluster, "-p", "log_connections=on")
         wait_for(lambda: primary.value("show log_connections") == "on", "the reload")
         table(cluster, "one")
         # Whether the database exists, whether the table does, and the load.

@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from lab.features.configuration import configure
+from lab.features.configuration import configure, set_in_auto_conf
 from lab.features.synchronous import names, wait_standbys
 from lab.host import init_cluster
 from lab.processes import freeze, thaw, thawing, wait_for
@@ -36,8 +36,7 @@ def endless_checkpoint(primary, pool):
             tracer.kill()
 
 
-def set_names(primary, statement, done):
-    primary.sql(f"alter system {statement}")
+def reload_names(primary, done):
     primary.sql("select pg_reload_conf()")
     wait_for(lambda: done(names(primary)), "the reload")
 
@@ -68,9 +67,11 @@ def test_a_restarted_agent_keeps_successors_unless_it_missed_a_reload(make_clust
             primary.kill_agent()
             commit = waiting_commit(primary, pool)
             if story == "reset":
-                set_names(primary, "set synchronous_standby_names = ''", lambda value: value == "")
+                set_in_auto_conf(primary, "synchronous_standby_names", "")
+                reload_names(primary, lambda value: value == "")
                 commit.result()  # on no standby
-                set_names(primary, "reset synchronous_standby_names", lambda value: value.startswith("ANY 1"))
+                primary.sql("alter system reset synchronous_standby_names")
+                reload_names(primary, lambda value: value.startswith("ANY 1"))
                 wait_for(lambda: primary.value(CHECKPOINTER) == "CheckpointerMain", "an idle checkpointer")
                 waiting_commit(primary, pool)
             with endless_checkpoint(primary, pool):

@@ -8,6 +8,7 @@ import psycopg2
 import pytest
 
 from lab import processes
+from lab.features.configuration import set_in_auto_conf
 from lab.features.synchronous import names, record, wait_standbys
 from lab.features.replicas import receivers_frozen
 from lab.processes import wait_for
@@ -34,7 +35,7 @@ def test_alter_system_cannot_switch_it_off(sync):
     cluster = sync(True)
     leader = cluster.wait_primary()
     wait_for(lambda: record(cluster)[1] and names(leader) == record(cluster)[1][0], "a synchronous standby")
-    leader.sql("ALTER SYSTEM SET synchronous_standby_names = ''")
+    set_in_auto_conf(leader, "synchronous_standby_names", "")
     leader.sql("SELECT pg_reload_conf()")
     wait_for(lambda: "something else has changed synchronous_standby_names" in leader.log(), "the agent to notice")
     wait_for(lambda: record(cluster)[1] and names(leader) == record(cluster)[1][0], "commits to wait again")

@@ -7,6 +7,7 @@ from pathlib import Path
 from lab.cluster import merge
 from lab.features import pgbackrest
 from lab.features.backups import INIT, UNSCHEDULED, archive, backup, backup_json, new_directory, rows
+from lab.features.configuration import set_in_auto_conf
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.major_upgrade import (assert_version, major_on_disk, major_running, old_cluster, record, refused, to,
                                         upgrade)
@@ -111,8 +112,8 @@ def test_own_files_own_pgbackrest_and_no_old_programs(make_cluster):
     primary.sql("create table t as select 1 as n")
     tool(primary, "--type=full", "backup")
     for node, value in ((primary, "7MB"), (standby, "9MB")):
-        node.sql(f"alter system set work_mem = '{value}'")
-        node.sql("alter system set operator_precedence_warning = on")
+        set_in_auto_conf(node, "work_mem", value)
+        set_in_auto_conf(node, "operator_precedence_warning", "on")
 
     said = upgrade(cluster, "--to", "15", "--yes", "--no-keeper").stdout
     assert "no parameter operator_precedence_warning" in said and "stanza has moved to PostgreSQL 15" in said

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from lab.cluster import ROOT, Node
+from lab.features.configuration import set_in_auto_conf
 from lab.processes import state, wait_for
 
 SOURCES = Path(ROOT, "src/module")
@@ -32,7 +33,7 @@ def holds_a_cancel(pid: int) -> bool:
 
 def await_standby(node: Node, name: str) -> None:
     """Returns once commits wait for that standby, or for none."""
-    node.sql(f"alter system set synchronous_standby_names = '{name}'")
+    set_in_auto_conf(node, "synchronous_standby_names", name)
     node.sql("select pg_reload_conf()")
     wait_for(lambda: node.value("show synchronous_standby_names") == name, "the reload")
     node.sql("checkpoint")  # the checkpointer tells the sessions

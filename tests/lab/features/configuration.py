@@ -66,6 +66,12 @@ def configure(cluster, *words):
     cluster.wait_applied()
 
 
+def set_in_auto_conf(node, name, value):
+    """Does what ALTER SYSTEM SET would, which the commit module refuses. It does not reload."""
+    with open(Path(node.data, "postgresql.auto.conf"), "a", encoding="utf-8") as file:
+        file.write(f"{name} = '{value}'\n")
+
+
 def add_tablespace(cluster, name):
     """Members on one host can have only an in-place tablespace, which pg_rewind handles from PostgreSQL 17."""
     configure(cluster, "-p", "allow_in_place_tablespaces=on")

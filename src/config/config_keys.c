@@ -221,6 +221,7 @@ static const struct config_key keys[] = {
     {"postgresql.pre_promote", KEY_TEXT, KEY_NOT_IN_TRIAL, NONE, 0, 0, 0, NULL, NULL},
     {"postgresql.before_stop", KEY_TEXT, KEY_NOT_IN_TRIAL, NONE, 0, 0, 0, NULL, NULL},
     {"postgresql.standby_feedback", KEY_BOOL, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
+    {"postgresql.allow_alter_system", KEY_BOOL, KEY_DYNAMIC | KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
     {"postgresql.background_workers", KEY_BOOL, KEY_DYNAMIC | KEY_COPIED, NONE, 1, 0, 0, NULL, NULL},
     {"postgresql.use_slots", KEY_BOOL, KEY_DYNAMIC | KEY_COPIED, NONE, 1, 0, 0, NULL, NULL},
     {"postgresql.use_pg_rewind", KEY_BOOL, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},

@@ -2,8 +2,8 @@
 # all need a runtime that those programs lack. They are stripped, so no path gets into their bytes.
 get_directory_property(warnings COMPILE_OPTIONS)
 list(FILTER warnings INCLUDE REGEX "^-W")
-add_library(commit_module MODULE early_login.c gate.c guard_slot.c hold_commit.c hold_report.c hold_stream.c module.c
-            server.c)
+add_library(commit_module MODULE alter_system.c early_login.c gate.c guard_slot.c hold_commit.c hold_report.c
+            hold_stream.c module.c server.c stop_log.c)
 add_library(wal_filter MODULE rewind/filter.c)
 
 foreach(name commit_module wal_filter)

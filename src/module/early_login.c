@@ -22,10 +22,8 @@ static bool clients_are_shut_out(void)
     return found;
 }
 
-/* These functions act on the error that is being reported, whose layout differs between versions. */
-static void on_report(struct ErrorData *unused)
+void early_login_change_error(void)
 {
-    (void)unused;
     if (MyProcPort == NULL || geterrcode() != ABI_ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION)
         return;
     if (clients_are_shut_out()) {
@@ -44,10 +42,4 @@ void early_login_keep_worker(void)
             proc_exit(1);
         server_sleep(WORKER_SLEEP_MS);
     }
-}
-
-void early_login_init(void)
-{
-    if (emit_log_hook == NULL)
-        emit_log_hook = on_report;
 }

@@ -10,7 +10,8 @@
 #define SHUT_OUT_NOTICE "# After a crash, pgquorum removes the next two rules when a standby has caught up.\n"
 
 #pragma GCC visibility push(hidden)
-void early_login_init(void);
+/* For each message that is about to be logged. */
+void early_login_change_error(void);
 /* Once in each process, when it connects to a database. In a background worker it returns when clients are admitted. */
 void early_login_keep_worker(void);
 #pragma GCC visibility pop

@@ -94,6 +94,11 @@ static void show_waiting(bool waiting)
     shown_waiting = waiting;
 }
 
+bool gate_holds_session(void)
+{
+    return shown_waiting;
+}
+
 /* Unlike server_sleep(), this wakes at a signal, because the shutdown waits for each session. */
 static void await_opening(void)
 {

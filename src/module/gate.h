@@ -14,6 +14,8 @@
 bool gate_init(void);
 /* Before each statement. It may not return. */
 void gate_pass(void);
+/* Whether this session waits at the gate, or an error has just ended that wait. */
+bool gate_holds_session(void);
 /* Before a commit that writes, once SIGTERM is intercepted. It may not return. */
 void gate_begin_commit(void);
 /* In the handler of SIGTERM. If it returns true, the signal is raised again before the session's next statement. */

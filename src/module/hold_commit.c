@@ -5,7 +5,6 @@
 #include "server_abi.h"
 
 #include <signal.h>
-#include <string.h>
 #include <sys/syscall.h>
 #include <time.h>
 #include <unistd.h>
@@ -36,7 +35,7 @@ static void postpone_cancel(void)
         canceled_message = GetCurrentStatementStartTimestamp();
 }
 
-static void on_statement(void)
+void hold_commit_statement(void)
 {
     if (canceled_message != 0 && canceled_message == GetCurrentStatementStartTimestamp())
         raise(SIGINT);
@@ -190,19 +189,12 @@ void hold_commit_event(unsigned event)
     }
 }
 
-static bool commits_prepared(void *statement)
-{
-    union command_tag tag = CreateCommandTag(statement);
-
-    return strcmp(GetCommandTagName != NULL ? GetCommandTagName(tag.number) : tag.name, "COMMIT PREPARED") == 0;
-}
-
 /* COMMIT PREPARED waits before any callback. It runs only outside a transaction block, so its own transaction ends at
  * once, and that releases it. */
 static void on_utility(void *statement, void *b, void *c, void *d, void *e, void *f, void *g, void *h)
 {
     gate_pass();
-    if (!IsTransactionBlock() && commits_prepared(statement))
+    if (!IsTransactionBlock() && server_statement_is(statement, "COMMIT PREPARED"))
         hold();
     standard_ProcessUtility(statement, b, c, d, e, f, g, h);
 }
@@ -211,6 +203,5 @@ void hold_commit_init(void)
 {
     sigemptyset(&cancel_signal);
     sigaddset(&cancel_signal, SIGINT);
-    post_parse_analyze_hook = on_statement;
     ProcessUtility_hook = on_utility;
 }

@@ -10,6 +10,8 @@
 
 #pragma GCC visibility push(hidden)
 void hold_commit_init(void);
+/* For each statement that has been parsed. */
+void hold_commit_statement(void);
 /* For each XactEvent. */
 void hold_commit_event(unsigned event);
 #pragma GCC visibility pop

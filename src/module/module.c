@@ -10,8 +10,15 @@
  *   hold_report.c  a subscription tells its publisher only of rows that the standbys have
  *   early_login.c  after a crash, which has made all commits visible, workers wait for as long as clients do
  *
- * A fifth, gate.c, lets the open transactions end before a planned stop. A sixth, guard_slot.c, stops an import
- * whose slot somebody has moved. This file loads them. */
+ * The others need a place in the server too:
+ *
+ *   gate.c          lets the open transactions end before a planned stop
+ *   stop_log.c      keeps the statements that a stop ends out of the log
+ *   guard_slot.c    stops an import whose slot somebody has moved
+ *   alter_system.c  refuses a setting that only one member would have
+ *
+ * This file loads them. */
+#include "alter_system.h"
 #include "early_login.h"
 #include "gate.h"
 #include "guard_slot.h"
@@ -21,6 +28,7 @@
 #include "hold_stream.h"
 #include "server.h"
 #include "server_abi.h"
+#include "stop_log.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -45,6 +53,22 @@ static void on_transaction(unsigned event, void *unused)
     }
     gate_event(event);
     hold_commit_event(event);
+}
+
+static void on_statement(void *unused, const struct query *query)
+{
+    (void)unused;
+    hold_commit_statement();
+    if (query->utility_statement != NULL)
+        alter_system_check(query->utility_statement);
+}
+
+/* The server's functions act on the message that is being reported, whose layout differs between versions. */
+static void on_report(struct ErrorData *unused)
+{
+    (void)unused;
+    early_login_change_error();
+    stop_log_hide_statement();
 }
 
 /* The server refuses a library whose block differs from its own. This one depends on none of the three limits. */
@@ -86,9 +110,11 @@ void _PG_init(void) /* NOLINT(bugprone-reserved-identifier): PostgreSQL's name *
     if (post_parse_analyze_hook != NULL || ProcessUtility_hook != NULL)
         return;
     RegisterXactCallback(on_transaction, NULL);
+    post_parse_analyze_hook = on_statement;
+    if (emit_log_hook == NULL)
+        emit_log_hook = on_report;
     hold_commit_init();
     hold_stream_init();
-    early_login_init();
     show_owners_libraries();
     snprintf(proof, sizeof(proof), MODULE_LOADED, (int)getpid());
     SetConfigOption(MODULE_PARAMETER, proof, ABI_PGC_POSTMASTER, ABI_PGC_S_ARGV);

@@ -19,6 +19,20 @@ int server_major(void)
     return server_number("server_version_num") / 10000;
 }
 
+bool server_setting_is_on(const char *setting)
+{
+    const char *value = GetConfigOption(setting, true, false);
+
+    return value != NULL && strcmp(value, "on") == 0;
+}
+
+bool server_statement_is(void *statement, const char *name)
+{
+    union command_tag tag = CreateCommandTag(statement);
+
+    return strcmp(GetCommandTagName != NULL ? GetCommandTagName(tag.number) : tag.name, name) == 0;
+}
+
 /* Some background workers make up a MyProcPort. */
 bool server_has_client(void)
 {
@@ -36,12 +50,9 @@ bool server_reload(void)
 
 bool server_commits_wait(void)
 {
-    const char *managed;
-
     if (SyncRepStandbyNames == NULL || SyncRepStandbyNames[0] == '\0' || RecoveryInProgress())
         return false;
-    managed = GetConfigOption(MODULE_MANAGED_SET, true, false);
-    return managed != NULL && strcmp(managed, "on") == 0;
+    return server_setting_is_on(MODULE_MANAGED_SET);
 }
 
 uint64_t server_confirmed_lsn(void)

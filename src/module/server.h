@@ -8,6 +8,10 @@
 #pragma GCC visibility push(hidden)
 int server_number(const char *setting);
 int server_major(void);
+/* For a parameter that the agent sets to "on", or leaves out. */
+bool server_setting_is_on(const char *setting);
+/* Whether a parsed or planned statement has this command tag. */
+bool server_statement_is(void *statement, const char *name);
 /* Whether this process serves a client's connection. */
 bool server_has_client(void);
 /* Loads new settings if this process has been told to, and returns whether it has. */

@@ -30,9 +30,13 @@ enum {
     ABI_PGC_SIGHUP = 2,
     ABI_PGC_S_ARGV = 4,
     ABI_ERRCODE_INVALID_AUTHORIZATION_SPECIFICATION = 0x202,
+    ABI_ERRCODE_FEATURE_NOT_SUPPORTED = 0x440,
+    ABI_ERRCODE_ADMIN_SHUTDOWN = 0x10201c5,
+    ABI_ERRCODE_CRASH_SHUTDOWN = 0x20201c5,
     ABI_ERRCODE_CANNOT_CONNECT_NOW = 0x30201c5,
 };
 #define ABI_PM_STATUS_STOPPING "stopping"
+#define ERROR_LEVEL(major) ((major) < 14 ? 20 : 21)
 
 /* Pg_magic_struct of a 64-bit server. Older versions have only its beginning. */
 struct magic_block {
@@ -96,6 +100,22 @@ struct receiver_functions {
 };
 #define RECEIVER_FUNCTIONS_INDEX(major) ((major) < 17 ? 7 : 8)
 
+/* The beginnings of Query, AlterSystemStmt and VariableSetStmt. */
+struct query {
+    unsigned type, command, source;
+    uint64_t id;
+    bool can_set_tag;
+    void *utility_statement; /* NULL: it is no such statement */
+};
+struct alter_system {
+    unsigned type;
+    struct set_variable *set;
+};
+struct set_variable {
+    unsigned type, kind;
+    char *name;
+};
+
 union command_tag {
     const char *name; /* 12 */
     unsigned number;
@@ -132,6 +152,10 @@ void proc_exit(int code);
 int geterrcode(void);
 int errcode(int code);
 int errmsg_internal(const char *format, ...);
+int errhint(const char *format, ...);
+int errhidestmt(bool hide);
+int errhidecontext(bool hide);
+int internalerrquery(const char *query);
 
 extern volatile sig_atomic_t InterruptPending, QueryCancelPending, ProcDiePending, ConfigReloadPending;
 extern int synchronous_commit, ParallelWorkerNumber, wal_segment_size;
@@ -156,7 +180,13 @@ extern void **WalReceiverFunctions;
 uint64_t GetFlushRecPtr(uint32_t *ret_timeline); /* before version 15 it reads no argument */
 void CacheRegisterSyscacheCallback(int cache, void (*callback)(uintptr_t argument, int cache, uint32_t hash),
                                    uintptr_t argument); /* a later version has an enumeration for the cache */
-extern void (*post_parse_analyze_hook)(void);           /* the module reads none of its arguments */
+/* From version 14 on it has a third argument. */
+extern void (*post_parse_analyze_hook)(void *state, const struct query *query);
+char *ExtractSetVariableArgs(struct set_variable *statement);
+/* Version 12 takes the place in the source at the start, and later ones at the finish. The module passes only NULL and 0
+ * after the level, which suits both. */
+bool errstart(int level, const char *file, int line, const char *function, const char *domain);
+void errfinish(const char *file, int line, const char *function);
 /* Each argument fits into a pointer, and the module only passes them on. Before version 14 there are seven. */
 typedef void utility_function(void *, void *, void *, void *, void *, void *, void *, void *);
 utility_function standard_ProcessUtility;

@@ -5,6 +5,7 @@ import os
 from collections.abc import Iterator
 from pathlib import Path
 
+from lab.features.configuration import configure
 from lab.sql import query
 
 LIMIT_S = 1800
@@ -31,9 +32,11 @@ def create_databases(dsn: str, count: int) -> None:
 
 
 def widen(cluster, databases: int) -> None:
+    configure(cluster, "-s", "postgresql.allow_alter_system=true")
     with unsynced(*(node.dsn() for node in cluster.nodes)):
         create_databases(cluster.primary().dsn(), databases)
         cluster.wait_caught_up(LIMIT_S)
+    configure(cluster, "-s", "postgresql.allow_alter_system=null")
 
 
 def evict(*directories: Path) -> None:

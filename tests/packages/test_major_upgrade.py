@@ -91,6 +91,7 @@ def test_adopted_cluster(site, deb):
     init_and_join(hosts, options="--adopt /var/lib/postgresql/15/main")
     assert wait_settled(hosts) is first
     first.run(f"echo 'lock_timeout = 77s' >{etc}/conf.d/own.conf")
+    first.run("sudo pgquorum edit-config --force -s postgresql.allow_alter_system=true")
     hosts[1].sql("alter system set work_mem = '9MB'")
     app.write_some()
 

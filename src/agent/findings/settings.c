@@ -5,7 +5,9 @@
 #include "rules.h"
 
 #include "pgquorum/agent/findings/findings.h"
+#include "pgquorum/agent/findings/trials.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/config/default_mode.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/config/dynconf_value.h"
@@ -15,7 +17,8 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { SLOW_TTL_MS = 10000 };
+enum { SLOW_TTL_MS = 10000,
+       OPTIONS_LEN = 360 }; /* leaves room for the rest of the advice */
 
 /* When the default mode begins on a running primary, elections are asynchronous until a standby has caught up. */
 static void judge_mode(struct judgement *j, const struct judge_input *in)
@@ -81,6 +84,52 @@ void judge_configuration(struct judgement *j, const struct judge_input *in, cons
         FINDING_ADD(j, config_fallback, name, name, s->config_fallback);
     else if (s->pending_restart && (files == 0 || json_object_size(pending) > files))
         FINDING_ADD(j, pending_restart, name, name);
+}
+
+/* Names as many settings as one command has room for. The agent removes recovery settings from that file itself. */
+static void judge_altered(struct judgement *j, const struct judge_input *in, const char *member, const json_t *result)
+{
+    char names[OPTIONS_LEN] = "", options[OPTIONS_LEN] = "";
+    uint64_t seen = 0;
+    struct finding *f;
+
+    EACH_PAIR(json_object_get(result, "altered"), name, value) {
+        const char *shown = json_is_string(value) ? json_string_value(value) : "";
+
+        if (strlen(options) + strlen(" -p =") + strlen(name) + strlen(shown) >= sizeof(options))
+            break;
+        seen++;
+        if (pgconf_is_recovery(name))
+            continue;
+        text_append_item(names, sizeof(names), ", ", name);
+        text_append(options, sizeof(options), " -p %s=%s", name, shown);
+    }
+    if (names[0] == '\0')
+        return;
+    f = FINDING_ADD(j, altered_settings, member, member, names, seen < member_count(result, "count") ? ", and more" : "",
+                    options, member);
+    if (postgresql_flag(NULL, in->forecast->view.dynconf->postgresql, "allow_alter_system"))
+        f->level = FINDING_NOTE;
+}
+
+void judge_member_settings(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
+{
+    json_auto_t *result = trial_result(m->shown.status, TRIAL_settings);
+    const char *member = m->shown.name;
+    char advice[FINDING_TEXT_LEN];
+
+    EACH_PAIR(json_object_get(result, "off"), name, by_alter_system) {
+        if (json_is_true(by_alter_system)) {
+            snprintf(advice, sizeof(advice), "on %s, run ALTER SYSTEM RESET %s, and SELECT pg_catalog.pg_reload_conf()",
+                     member, name);
+        } else {
+            snprintf(advice, sizeof(advice), "if the local file of %s has it, remove it there and reload; otherwise: "
+                                             "pgquorum edit-config -p %s=on",
+                     member, name);
+        }
+        finding_about(FINDING_ADD(j, crash_unsafe, member, member, name, advice), "%s", name);
+    }
+    judge_altered(j, in, member, result);
 }
 
 /* Two members share an address if a configuration file was copied from another host. Clients, standbys and commands

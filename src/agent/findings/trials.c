@@ -2,6 +2,7 @@
 
 #include "pgquorum/agent/findings/trials.h"
 
+#include "module/hold_cancel.h"
 #include "pgquorum/agent/findings/clients_query.h"
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/base/array.h"
@@ -143,6 +144,7 @@ static void append_passed(char list[FINDING_TEXT_LEN], const struct trial_row *r
         [TRIAL_server] = "libraries",
         [TRIAL_databases] = "collations",
         [TRIAL_writes] = "wraparound",
+        [TRIAL_settings] = "settings",
     };
     const char *subject = subjects[row - trial_rows];
     uint64_t passed = member_count(outcome, "passed"), targets = member_count(outcome, "targets");

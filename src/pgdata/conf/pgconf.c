@@ -295,7 +295,8 @@ bool pgconf_is_recovery(const char *name)
 
 bool pgconf_is_custom(const char *name)
 {
-    return strcasecmp(name, "pgquorum.epoch") == 0 || strcasecmp(name, MODULE_MANAGED_SET) == 0;
+    return strcasecmp(name, "pgquorum.epoch") == 0 || strcasecmp(name, MODULE_MANAGED_SET) == 0 ||
+           strcasecmp(name, MODULE_REFUSES_ALTER_SYSTEM) == 0;
 }
 
 /* Recovery settings the user may give for a running standby; the others belong to the agent. */
@@ -526,6 +527,8 @@ json_t *pgconf_parameters(const struct pgconf_in *in, struct buf *warnings)
         rv |= put(out, "synchronous_standby_names", in->sync_names);
     if (in->sync_mode)
         rv |= put(out, MODULE_MANAGED_SET, "on");
+    if (!postgresql_flag(NULL, in->dynamic, "allow_alter_system"))
+        rv |= put(out, MODULE_REFUSES_ALTER_SYSTEM, "on");
     if (in->epoch != 0) {
         snprintf(text, sizeof(text), "%" PRIu64, in->epoch);
         rv |= put(out, "pgquorum.epoch", text);

@@ -14,6 +14,7 @@ from lab.features.synchronous import BLOCK
 from lab.host import init_cluster
 from lab.plain_postgres import bin_dir
 from lab.processes import freeze, run, thaw, wait_for
+from lab.sql import query
 
 
 def rows(node):
@@ -40,7 +41,7 @@ def promote_in_vain(node):
 
 def lift_block(node):
     """As in the manual."""
-    node.sql("ALTER SYSTEM SET synchronous_standby_names = ''")
+    query(node.dsn(), "SET pgquorum.refuses_alter_system = off", "ALTER SYSTEM SET synchronous_standby_names = ''")
     node.sql("SELECT pg_reload_conf()")
 
 

@@ -174,6 +174,7 @@ def test_the_gate(make_cluster, major):
                 new.cancel()
                 assert isinstance(insert.exception(30), psycopg2.errors.QueryCanceled)
                 assert ask("select pid from pg_stat_activity where application_name = 'shop'")
+                assert "due to user request" in node.whole_log() and "'canceled'" not in node.whole_log()
             insert = begin_held(ask, new, "insert into t values ('new')")
             assert sorted(ask("table public.t")) == [("begun",), ("call",), ("call",)]
 

@@ -13,7 +13,7 @@ import pytest
 from lab import isolation, plain_postgres
 from lab.features.canceled_commits import (MAJORS, SOURCES, await_standby, begin_commit, cancel_in_vain, has_module,
                                            holds_a_cancel, terminate)
-from lab.features.configuration import configure
+from lab.features.configuration import configure, set_in_auto_conf
 from lab.features.findings import seen_everywhere
 from lab.host import init_cluster
 from lab.postgres_versions import programs_of
@@ -43,11 +43,20 @@ def claims_about(major):
     methods = ("flush_if_writable", "is_send_pending", "putmessage", "putmessage_noblock")
     tags = [is_of_type("CreateCommandTag", "unsigned (Node *)"),
             is_of_type("GetCommandTagName", "const char *(unsigned)")]
+    jumble = "" if major < 14 else ", JumbleState *" if major < 19 else ", const JumbleState *"
+    place = "const char *, int, const char *"
+    reports = [is_of_type("errstart", f"bool (int, {place + ', ' if major == 12 else ''}const char *)"),
+               is_of_type("errfinish", f"void ({'int, ...' if major == 12 else place})")]
     return [f"PG_VERSION_NUM / 10000 == {major}", f"MAGIC_LEN({major}) == sizeof(Pg_magic_struct)",
             "sizeof(struct magic_block) >= sizeof(Pg_magic_struct)",
             *(f"(int)ABI_{name} == (int){name}" for name in constants),
             "__builtin_strcmp(ABI_PM_STATUS_STOPPING, PM_STATUS_STOPPING) == 0",
-            is_of_type(f"post_parse_analyze_hook(0, 0{', 0' * (major >= 14)})", "void"),
+            is_of_type("*post_parse_analyze_hook", f"void (ParseState *, Query *{jumble})"),
+            "offsetof(struct query, utility_statement) == offsetof(Query, utilityStmt)",
+            "offsetof(struct alter_system, set) == offsetof(AlterSystemStmt, setstmt)",
+            same_field("struct set_variable", "VariableSetStmt", "name"),
+            is_of_type("ExtractSetVariableArgs", "char *(VariableSetStmt *)"), f"ERROR_LEVEL({major}) == ERROR",
+            *reports,
             is_of_type("standard_ProcessUtility", utility), is_of_type("*ProcessUtility_hook", utility),
             *(is_of_type(name, "void (QueryDesc *, int)")
               for name in ("standard_ExecutorStart", "*ExecutorStart_hook")),
@@ -245,7 +254,7 @@ def test_the_owners_libraries_stay(make_cluster):
         assert pending(node) == set() and not node.sql("select name from pg_file_settings where error is not null")
 
     with step("ALTER SYSTEM"):
-        node.sql(f"alter system set {LIBRARIES} = '$libdir/auto_explain', pg_stat_statements")
+        set_in_auto_conf(node, LIBRARIES, '"$libdir/auto_explain", pg_stat_statements')
         cluster.cli("reload", node.name, "--force")
         restart_applies('"$libdir/auto_explain", pg_stat_statements', "auto_explain", "pg_stat_statements")
         assert node.rest("/config-status")[1]["overridden"][LIBRARIES] == "ALTER SYSTEM"
@@ -286,7 +295,7 @@ def test_beside_other_libraries(make_cluster):
     restart(node)
     node.sql("create table t (what text); create extension pg_stat_statements; create extension pg_cron;"
              "create extension pgaudit")
-    node.sql("alter system set cron.use_background_workers = on")
+    configure(cluster, "-p", "cron.use_background_workers=on")
 
     with step("their hooks see a held statement"), contextlib.closing(node.connect()) as session:
         session.cursor().execute("set pgaudit.log = 'all'; set pg_stat_statements.track_utility = on")

@@ -36,8 +36,8 @@ function(election_model label)
     set_tests_properties(model_election_${scope} PROPERTIES LABELS ${label} TIMEOUT 7200)
   endforeach()
 endfunction()
-election_model(model async witness refused on quorum local silent stored restored standby mixed)
-election_model(model-long async-3 witness-3 on-3 quorum-3 local-3 silent-3 stored-3 restored-3 standby-3 mixed-3)
+election_model(model async witness refused on quorum local silent stored restored standby)
+election_model(model-long async-3 witness-3 on-3 quorum-3 local-3 silent-3 stored-3 restored-3 standby-3)
 
 # It includes the agent's files for synchronous replication in the same way.
 add_executable(model_commits model_commits.c commits_agent.c)

@@ -170,11 +170,6 @@ void cluster_restore(const struct saved_state *saved)
         state.members[i].led_timeline = saved->led_timelines[i];
 }
 
-static bool is_older(const struct world *w, unsigned host)
-{
-    return (w->older >> host & 1) != 0;
-}
-
 static struct timeline_origin own_origin(const struct world *w, unsigned host)
 {
     uint32_t timeline = w->at[host].timeline;
@@ -213,7 +208,7 @@ static struct ha_view *begin_view(const char *name)
 
 static struct ha_view *holders_view(const struct world *w, bool is_open)
 {
-    acts_as_older = is_older(w, w->holder);
+    acts_as_older = w->is_older;
     facts.query_failing = w->is_silent;
     facts.timeline = w->at[w->holder].timeline;
     facts.flush_lsn = is_open && !w->is_silent ? w->at[w->holder].lsn : 0;

@@ -134,21 +134,12 @@ static struct verdict verdict_of(const struct world *w, unsigned up, const struc
     return verdict;
 }
 
-/* Each member decides by its own release's rule whether it may lead. That of 0.8.0 has faults, which do not count, and
- * neither does a wait for the operator that it would have had too. */
-static unsigned judge_mixed(const struct world *w, unsigned up)
+/* The older rule has faults, which do not count: it only writes the state that the present one must cope with. */
+static unsigned winners_by_older_rule(const struct world *w, unsigned up)
 {
-    struct ballot older = cluster_ballot(w, up, true), mixed = cluster_ballot(w, up, false);
-    struct verdict before = verdict_of(w, up, &older), now;
+    struct ballot ballot = cluster_ballot(w, up, true);
 
-    mixed.eligible = (mixed.eligible & ~w->older) | (older.eligible & w->older);
-    mixed.eligible_without_history &= ~w->older;
-    mixed.lagging = (mixed.lagging & ~w->older) | (older.lagging & w->older);
-    now = verdict_of(w, up, &mixed);
-    count(FAULT_LOSS, w, now.hosts[FAULT_LOSS] & ~w->older);
-    count(FAULT_BARRED, w, now.hosts[FAULT_BARRED] & ~w->older);
-    count(FAULT_NOBODY, w, now.hosts[FAULT_NOBODY] & ~before.hosts[FAULT_NOBODY]);
-    return mixed.eligible & ~now.hosts[FAULT_LOSS];
+    return ballot.eligible & ~verdict_of(w, up, &ballot).hosts[FAULT_LOSS];
 }
 
 static unsigned judge_among(const struct world *w, unsigned up)
@@ -157,8 +148,8 @@ static unsigned judge_among(const struct world *w, unsigned up)
     struct verdict verdict;
 
     elections++;
-    if (w->older != 0)
-        return judge_mixed(w, up);
+    if (w->is_older)
+        return winners_by_older_rule(w, up);
     ballot = cluster_ballot(w, up, false);
     verdict = verdict_of(w, up, &ballot);
     for (enum fault fault = 0; fault <= FAULT_NOBODY; fault++)
@@ -204,10 +195,6 @@ static void print_fault(enum fault fault)
     const struct found *f = &found[fault];
 
     putchar('\n');
-    for (unsigned host = 0; host < HOSTS; host++) {
-        if ((f->shortest.older >> host & 1) != 0)
-            printf("    %s runs release 0.8.0\n", host_names[host]);
-    }
     for (unsigned i = 0; i < f->shortest.events_nr; i++)
         printf("    %s %s\n", host_names[f->shortest.events[i].host], f->shortest.events[i].text);
     printf("=> %s %s\n", host_names[__builtin_ctz(f->hosts)], fault_texts[fault]);

@@ -27,7 +27,6 @@ enum start {
     START_STORED,   /* older programs have written the state, without origins; at any point all hosts are upgraded */
     START_RESTORED, /* after the first or second primary, a restore begins a timeline that has no origin */
     START_STANDBY,  /* a standby cluster has followed its source onto another timeline, and is being promoted */
-    START_MIXED,    /* one or two hosts run release 0.8.0, and the state begins at command format 1 */
 };
 
 struct scope {
@@ -49,7 +48,7 @@ struct position {
 /* What has really happened. Sets of hosts have a bit for each. */
 struct world {
     const struct scope *scope;
-    unsigned older; /* the hosts that run release 0.8.0 */
+    bool is_older; /* START_STORED: the hosts still run release 0.8.0 */
     struct position at[HOSTS];
     unsigned led;                        /* the hosts that were the primary of the timeline that they are on */
     struct position branches[TIMELINES]; /* where each timeline leaves its parent */

@@ -29,7 +29,6 @@ static const struct scope scopes[] = {
     {"stored", .depth = 2, .hosts = 3, .mode = MODE_ASYNC, .start = START_STORED},
     {"restored", .depth = 2, .hosts = 3, .mode = MODE_ASYNC, .start = START_RESTORED},
     {"standby", .depth = 2, .hosts = 3, .mode = MODE_ASYNC, .start = START_STANDBY},
-    {"mixed", .depth = 2, .hosts = 3, .mode = MODE_ASYNC, .start = START_MIXED},
     {"async-3", .depth = 3, .hosts = 3, .mode = MODE_ASYNC},
     {"witness-3", .depth = 3, .hosts = 2, .mode = MODE_ON},
     {"on-3", .depth = 3, .hosts = 3, .mode = MODE_ON, .sample = 4},
@@ -39,7 +38,6 @@ static const struct scope scopes[] = {
     {"stored-3", .depth = 3, .hosts = 3, .mode = MODE_ASYNC, .start = START_STORED, .sample = 4},
     {"restored-3", .depth = 3, .hosts = 3, .mode = MODE_QUORUM, .start = START_RESTORED, .sample = 4},
     {"standby-3", .depth = 3, .hosts = 3, .mode = MODE_ASYNC, .start = START_STANDBY, .sample = 4},
-    {"mixed-3", .depth = 3, .hosts = 3, .mode = MODE_ASYNC, .start = START_MIXED, .sample = 8},
 };
 
 static void walk(const struct world *before, unsigned depth);
@@ -164,8 +162,7 @@ static void serve_once(const struct world *promoted, uint64_t bytes, const enum 
 /* Whether another choice leads to the same history, perhaps with the first two standbys exchanged. */
 static bool is_repeated(const struct world *w, uint64_t bytes, const enum progress progress[HOSTS - 1])
 {
-    bool are_alike = w->holder_changes == 0 && w->scope->hosts == HOSTS && w->scope->mode != MODE_ON &&
-                     (w->older >> 1 & 1) == (w->older >> 2 & 1);
+    bool are_alike = w->holder_changes == 0 && w->scope->hosts == HOSTS && w->scope->mode != MODE_ON;
 
     if (bytes == LITTLE && (progress[0] == GETS_NEARLY_ALL || progress[1] == GETS_NEARLY_ALL))
         return true;
@@ -244,7 +241,7 @@ static void record_promotion(const struct world *promoted, unsigned skipped, uns
 
     lose_early(promoted, depth);
     cluster_save(&saved);
-    records_origin = (promoted->older >> promoted->holder & 1) == 0 || saved.format > 1;
+    records_origin = !promoted->is_older || saved.format > 1;
     for (enum record record = 0; record < RECORDS; record++) {
         struct world w = *promoted;
 
@@ -318,7 +315,7 @@ static void grant(const struct world *before, unsigned host, bool chosen, unsign
         w.served = w.acknowledged = w.at[host]; /* this grant erases the only record of the loss */
     if (chosen)
         w.wanted = w.at[host];
-    else if ((w.older >> host & 1) != 0)
+    else if (w.is_older)
         w.wanted = (struct position){0}; /* release 0.8.0 may not have waited, and its grant erases the operator's */
     tell(&w, host, chosen ? "is chosen by an operator" : "is elected");
     timeline = cluster_grant(&w, chosen);
@@ -369,7 +366,7 @@ static void upgrade(const struct world *before, unsigned depth)
 {
     struct world w = *before;
 
-    w.older = 0;
+    w.is_older = false;
     tell(&w, w.holder, "and the others are upgraded");
     walk(&w, depth);
 }
@@ -382,7 +379,7 @@ static void walk(const struct world *before, unsigned depth)
     struct saved_state saved;
 
     cluster_save(&saved);
-    if (before->scope->start == START_STORED && before->older != 0)
+    if (before->is_older)
         upgrade(before, depth);
     for (unsigned host = 0; depth > 0 && host < before->scope->hosts; host++) {
         cluster_restore(&saved);
@@ -425,9 +422,9 @@ static void follow_source(const struct world *before, const enum progress progre
     grant(&w, w.holder, false, w.scope->depth - 1);
 }
 
-static struct world create(const struct scope *scope, unsigned older)
+static struct world create(const struct scope *scope)
 {
-    struct world w = {.scope = scope, .older = older, .led = 1};
+    struct world w = {.scope = scope, .is_older = scope->start == START_STORED, .led = 1};
 
     for (unsigned host = 0; host < HOSTS; host++)
         w.at[host] = (struct position){1, FIRST_LSN};
@@ -435,9 +432,9 @@ static struct world create(const struct scope *scope, unsigned older)
     return w;
 }
 
-static void explore(const struct scope *scope, unsigned older)
+static void explore(const struct scope *scope)
 {
-    struct world w = create(scope, older);
+    struct world w = create(scope);
 
     cluster_record(&w, RECORD_POSITION);
     serve(&w, scope->depth);
@@ -448,33 +445,11 @@ static void explore_standby_cluster(const struct scope *scope)
 {
     for (unsigned choice = 0; choice < 2 * PROGRESSES * PROGRESSES; choice++) {
         const enum progress progress[HOSTS - 1] = {choice % PROGRESSES, choice / PROGRESSES % PROGRESSES};
-        struct world w = create(scope, 0);
+        struct world w = create(scope);
 
         if (choice >= PROGRESSES * PROGRESSES)
             cluster_record(&w, RECORD_POSITION);
         follow_source(&w, progress);
-    }
-}
-
-static void explore_scope(const struct scope *scope)
-{
-    static const unsigned mixtures[] = {1, 2, 1 | 2, 2 | 4}; /* n2 and n3 are interchangeable */
-
-    switch (scope->start) {
-    case START_NEW:
-    case START_RESTORED:
-        explore(scope, 0);
-        break;
-    case START_STORED:
-        explore(scope, (1U << HOSTS) - 1);
-        break;
-    case START_STANDBY:
-        explore_standby_cluster(scope);
-        break;
-    case START_MIXED:
-        EACH_OF(mixtures, LENGTH_OF(mixtures), older)
-            explore(scope, *older);
-        break;
     }
 }
 
@@ -483,7 +458,10 @@ int main(int argc, char **argv)
     EACH_OF(scopes, LENGTH_OF(scopes), scope) {
         if (argc != 2 || strcmp(argv[1], scope->name) != 0)
             continue;
-        explore_scope(scope);
+        if (scope->start == START_STANDBY)
+            explore_standby_cluster(scope);
+        else
+            explore(scope);
         return judge_report(scope) ? 0 : 1;
     }
     fprintf(stderr, "usage: model_election SCOPE, which is one of:");

@@ -23,6 +23,7 @@ struct rig {
     struct member_status primary;
     struct slot_status theirs[3];
     struct state_slot recorded[2];
+    struct state_status status;
 };
 
 static struct rig *rig(bool holder)
@@ -44,11 +45,15 @@ static struct rig *rig(bool holder)
                                         .generation = GENERATION};
     r->primary.slots = r->theirs;
     r->primary.slots_nr = 3;
-    r->recorded[0] = (struct state_slot){.name = "cdc", .generation = GENERATION};
+    r->recorded[0] = (struct state_slot){.name = "cdc",
+                                         .generation = GENERATION,
+                                         .lsn = 700 * MB,
+                                         .declaration = {.database = "postgres", .plugin = "pgoutput"}};
     r->recorded[1] = (struct state_slot){.name = "wal", .generation = GENERATION};
     r->pg.recovery = !holder;
     r->pg.replayed_lsn = 1000 * MB;
     r->view = (struct slots_view){.pg = &r->pg,
+                                  .status = &r->status,
                                   .holder = holder,
                                   .epoch = 3,
                                   .self = "n1",
@@ -114,6 +119,13 @@ static enum slot_condition condition(const struct rig *r, const char *name)
     }
     fail_msg("%s is not told", name);
     return SLOT_CONDITIONS;
+}
+
+/* S241 */
+static bool records_loss(const struct rig *r)
+{
+    return r->plan.record && strcmp(r->plan.slot.name, "cdc") == 0 && r->plan.slot.generation > GENERATION &&
+           r->plan.slot.lsn == 0 && find_step(r, SLOT_CREATE, "cdc") == NULL;
 }
 
 /* A copy is ready as soon as it has its note, not before: a promotion would drop it. */
@@ -609,7 +621,7 @@ static void test_being_made(void **state)
     free(r);
 }
 
-/* 2, 4: a copy that was not ready at the promotion is not served, but made anew. */
+/* 2, 4: a copy that was not ready at the promotion is not served, and the slot is lost. */
 static void test_promoted_unready(void **state)
 {
     struct rig *r = rig(false);
@@ -627,12 +639,10 @@ static void test_promoted_unready(void **state)
     assert_null(find_step(r, SLOT_NOTE, "cdc"));
     r->pg.slots_nr = 2;
     plan(r);
-    assert_non_null(find_step(r, SLOT_CREATE, "cdc"));
-    have(r, "cdc")->generation = 99;
-    plan(r);
-    assert_true(r->plan.record);
+    assert_true(records_loss(r));
     assert_non_null(strstr(r->plan.slot.reason, "not ready"));
     /* One of an earlier generation neither. */
+    have(r, "cdc")->generation = 99;
     r->recorded[0].generation = 100;
     plan(r);
     assert_non_null(find_step(r, SLOT_DROP, "cdc"));
@@ -692,12 +702,10 @@ static void test_promoted_without_copy(void **state)
     r->pg.recovery = false;
     r->view.primary = NULL;
     r->view.epoch++;
+    r->pg.timeline++;
     plan(r);
-    assert_non_null(find_step(r, SLOT_CREATE, "cdc"));
-    have(r, "cdc")->generation = 99;
-    plan(r);
-    assert_true(r->plan.record);
-    assert_non_null(strstr(r->plan.slot.reason, "not ready"));
+    assert_true(records_loss(r));
+    assert_non_null(strstr(r->plan.slot.reason, "no usable copy"));
     assert_true(r->plan.slot.lost_lsn == 800 * MB);
     free(r);
 }
@@ -860,7 +868,7 @@ static void test_mismatch(void **state)
     free(r);
 }
 
-/* 10: what has lost its WAL is made anew; while it is in use it is only told. */
+/* 10: a logical slot that has lost its WAL is recorded as lost, and stays so that its consumer gets an error. */
 static void test_lost(void **state)
 {
     struct rig *r = rig(true);
@@ -871,7 +879,8 @@ static void test_lost(void **state)
     cdc->wal = SLOT_WAL_LOST;
     plan(r);
     assert_int_equal(condition(r, "cdc"), SLOT_LOST);
-    assert_non_null(find_step(r, SLOT_DROP, "cdc"));
+    assert_true(records_loss(r));
+    assert_int_equal(r->plan.steps_nr, 0);
     cdc->active = true;
     plan(r);
     assert_int_equal(r->plan.steps_nr, 0);
@@ -985,15 +994,12 @@ static void test_a_recovery_starts_new_generations(void **state)
     free(r);
 }
 
-static bool renews(struct rig *r)
+/* Whether the slot is dropped, or first recorded as lost. */
+static bool ends(struct rig *r)
 {
-    const struct slot_step *note;
-
     plan(r);
-    note = find_step(r, SLOT_NOTE, "cdc");
     assert_null(find_step(r, SLOT_NOTE, "wal"));
-    assert_int_equal(r->plan.renewing, note != NULL && note->generation > GENERATION);
-    return r->plan.renewing;
+    return records_loss(r) || find_step(r, SLOT_DROP, "cdc") != NULL;
 }
 
 /* S91 */
@@ -1007,24 +1013,24 @@ static void test_a_promotion_behind_the_consumer(void **state)
     r->pg.timeline = 2;
     r->view.status = &status;
     r->view.promotion = (struct slots_promotion){.lsn = 800 * MB, .former = &r->primary};
-    assert_false(renews(r));
+    assert_false(ends(r));
     r->theirs[2].confirmed_lsn++; /* some consumers confirm one byte more than they have read */
-    assert_false(renews(r));
+    assert_false(ends(r));
     r->theirs[2].confirmed_lsn++;
-    assert_true(renews(r));
+    assert_true(ends(r));
     r->view.promotion.former = NULL;
     status.slots[1].lsn += 2;
-    assert_true(renews(r));
+    assert_true(ends(r));
     status.slots[1].lsn--;
     r->view.behind = true;
-    assert_true(renews(r));
+    assert_true(ends(r));
     cdc->timeline = 2;
-    assert_false(renews(r));
+    assert_false(ends(r));
     cdc->synced = true; /* PostgreSQL's own copy, still without a marker */
     cdc->generation = cdc->timeline = 0;
-    assert_true(renews(r));
+    assert_true(ends(r));
     r->view.promotion.lsn = 0; /* a switchover */
-    assert_false(renews(r));
+    assert_false(ends(r));
     free(r);
 }
 
@@ -1041,17 +1047,17 @@ static void test_a_consumer_that_resumes_beyond_the_wal(void **state)
     cdc->active = true;
     cdc->active_pid = 77;
     *sender = (struct pg_sender){.pid = 77, .sent_lsn = 800 * MB, .write_lsn = 900 * MB + 100};
-    assert_false(renews(r));
+    assert_false(ends(r));
     sender->write_lsn = 901 * MB;
-    assert_true(renews(r));
+    assert_true(ends(r));
     sender->sent_lsn = 901 * MB; /* written while the status query ran */
-    assert_false(renews(r));
+    assert_false(ends(r));
     sender->sent_lsn = 800 * MB;
     sender->pid = 78;
-    assert_false(renews(r));
+    assert_false(ends(r));
     sender->pid = 77;
     r->view.granted_index = GENERATION;
-    assert_false(renews(r));
+    assert_false(ends(r));
     free(r);
 }
 

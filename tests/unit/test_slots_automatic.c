@@ -455,8 +455,15 @@ static void test_a_held_consumer_is_not_ahead_of_an_unlisted_standby(void **stat
         former.holds_all = round != 2;
         r.view.promotion.former = &former;
         run(4);
-        assert_int_equal(r.state.slots[0].gaps, round);
-        assert_int_equal(cdc->generation == generation, round == 0);
+        assert_int_equal(state_slot_lost(&r.state.slots[0]), round != 0);
+        if (round == 0) {
+            assert_int_equal(cdc->generation, generation);
+        } else {
+            r.view.promotion = (struct slots_promotion){0};
+            consumer_creates();
+            run(5);
+            assert_false(state_slot_lost(&r.state.slots[0]));
+        }
     }
 }
 
@@ -497,7 +504,6 @@ static void test_a_copy_at_the_end_of_the_wal_does_not_lag(void **state)
 static void owner_declares(void)
 {
     configure("{\"slots\": {\"cdc\": {\"database\": \"app\", \"plugin\": \"pgoutput\"}}}");
-    r.view.creates_once = true;
 }
 
 static void assert_served(unsigned gaps)
@@ -618,24 +624,6 @@ static void test_which_declarations_are_inherited(void **state)
     assert_false(declared_are_inherited(s, &r.pg));
 }
 
-static void test_the_rule_awaits_the_last_member(void **state)
-{
-    (void)state;
-    owner_declares();
-    r.view.creates_once = false;
-    assert_served(0);
-    r.pg.slots_nr = 0;
-    r.may_create = true;
-    assert_served(1);
-    assert_false(state_slot_is_logical(&r.state.slots[0]));
-
-    r.view.creates_once = true;
-    assert_served(1);
-    r.view.creates_once = false; /* as while a member joins */
-    r.pg.slots_nr = 0;
-    assert_stays_lost("dropped outside");
-}
-
 static void test_a_standby_drops_its_copy_of_a_lost_slot(void **state)
 {
     struct pg_slot copy;
@@ -683,7 +671,6 @@ int main(void)
         TEST(test_a_declared_slot_behind_its_consumer_is_lost),
         TEST(test_a_new_declaration_creates_no_slot_that_has_existed),
         TEST(test_which_declarations_are_inherited),
-        TEST(test_the_rule_awaits_the_last_member),
         TEST(test_a_standby_drops_its_copy_of_a_lost_slot),
     };
 

@@ -46,7 +46,6 @@ struct slots_view {
     bool reserve_released;     /* the disks are full, and a standby needs the room of its old WAL to replay */
     bool keeps_automatic;      /* the holder: slots_automatic is on, and its consumers wait for the standbys */
     bool adds_automatic;       /* ... and it may declare one more slot */
-    bool creates_once;         /* the holder: no member would recreate a declared logical slot (slots_declared.h) */
     bool inherited;            /* the holder: declared_are_inherited() */
     const json_t *lost_undeclared; /* the holder: its keys are in some member's lost_slots; NULL none */
     enum slot_condition automatic_turn; /* a standby: SLOT_TURN if it may restart for an automatic slot, else why not */

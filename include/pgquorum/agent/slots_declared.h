@@ -20,8 +20,8 @@ enum declared_action {
     DECLARED_LOST,  /* leave it missing or invalid, so that its consumer gets an error */
 };
 
-/* Whether this slot is under the rule. `recorded` may be NULL. */
-bool declared_once(const struct slots_view *v, const struct slot_want *want, const struct state_slot *recorded);
+/* Whether this slot is under the rule. */
+bool declared_once(const struct slot_want *want);
 /* On the primary. `promoted`: its last plan was that of a standby. *ret_reason is set for LOSE and DROP. */
 enum declared_action declared_next(const struct slots_view *v, const struct automatic_case *c, bool promoted,
                                    const char **ret_reason);

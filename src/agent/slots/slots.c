@@ -961,14 +961,6 @@ static json_t *lost_undeclared(const struct agent *a, const struct dcs_peer *pee
     return names;
 }
 
-static void view_declared(const struct agent *a, struct slots_view *view)
-{
-    char why_not[REASON_LEN];
-
-    view->creates_once = dcs_supports(a->cfg.dcs, COMMAND_SAFE_DEFAULTS, why_not); /* 0.8.0 lacks that command */
-    view->inherited = declared_are_inherited(dcs_state(a->cfg.dcs), a->view.pg);
-}
-
 bool agent_run_slots(struct agent *a)
 {
     const struct ha_view *v = &a->view;
@@ -1047,7 +1039,7 @@ bool agent_run_slots(struct agent *a)
     view.promotion = view_promotion(a, self);
     view_automatic(a, &view);
     if (holder && ha_view_declares_logical_slot(&a->view)) {
-        view_declared(a, &view);
+        view.inherited = declared_are_inherited(s, v->pg);
         view.lost_undeclared = lost = lost_undeclared(a, peers, peers_nr);
     }
     view.wanted = wants.slots;

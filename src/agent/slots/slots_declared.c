@@ -10,11 +10,9 @@
 static const char not_ready[] = "the new primary had no usable copy";
 static const char invalid[] = "PostgreSQL has removed WAL that it needs";
 
-bool declared_once(const struct slots_view *v, const struct slot_want *want, const struct state_slot *recorded)
+bool declared_once(const struct slot_want *want)
 {
-    bool under_rule = recorded != NULL && state_slot_is_logical(recorded) && !recorded->declaration.automatic;
-
-    return want->declared && want->logical && !want->automatic && (v->creates_once || v->inherited || under_rule);
+    return want->declared && want->logical && !want->automatic;
 }
 
 /* ---- a name without a record ---- */

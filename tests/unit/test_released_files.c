@@ -1,8 +1,9 @@
 /* The files that releases keep in and beside the data directory, where a package upgrade leaves them. Releases 0.5.0
- * to 0.8.0 use these names and texts: never change them. A failure here means that an upgraded member would forget
+ * to 0.9.0 use these names and texts: never change them. A failure here means that an upgraded member would forget
  * what its data has been through, or lose sight of data that it keeps. */
 
 #include "http/samples/sample.h"
+#include "jobs/backup/fetched_wal.h"
 #include "jobs/common/job.h"
 #include "jobs/scrub/place.h"
 #include "os/fs.h"
@@ -97,6 +98,16 @@ static void test_log_beside_the_data_directory(void **unused)
 
     (void)unused;
     assert_string_equal(neighbour_path(path, "./data", NEIGHBOUR_LOG), "./data.pgquorum-log");
+}
+
+/* A restore that is parked across an upgrade leaves its WAL there, and the next agent must remove it. */
+static void test_fetched_wal(void **unused)
+{
+    char path[PG_PATH_LEN];
+
+    (void)unused;
+    assert_string_equal(neighbour_path(path, "./data", NEIGHBOUR_FETCHED_WAL), "./data.pgquorum-fetched");
+    assert_string_equal(FETCHED_WAL, "pgquorum.fetched");
 }
 
 /* Each flag has another pattern across the rows, so that no two can trade places. */
@@ -424,6 +435,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_names_in_the_data_directory),
         cmocka_unit_test(test_log_beside_the_data_directory),
+        cmocka_unit_test(test_fetched_wal),
         cmocka_unit_test(test_provenance),
         cmocka_unit_test(test_start_record),
         cmocka_unit_test_setup_teardown(test_scrub_place, enter_directory, remove_directory),

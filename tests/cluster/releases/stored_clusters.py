@@ -28,6 +28,7 @@ from lab.features.certificates import SHARED, replicate_by
 from lab.features.chains import backup_around
 from lab.features.divergence import diverged_beside_a_late_archive, wait_stuck
 from lab.features.findings import seen_everywhere
+from lab.features.imports import database, source_of
 from lab.features.received_wal import outgrow
 from lab.features.restore import insert, prepare, record, wait_record
 from lab.features.stored import (CLUSTERS, MAJOR, PHRASE, PLACE, PlacedCluster, StoredCompany, open_repository,
@@ -289,6 +290,27 @@ def upgrade_trial(cluster):
     cut_power(cluster)
 
 
+def followed_import(cluster):
+    """`database import --follow` has copied the database shop of the server in old/, and waits for `--finish`. That
+    command needs what was saved about the trigger, the row security, the view and the name outside ASCII."""
+    primary = initialized(cluster, 1)
+    definitions = """CREATE TABLE t (id serial PRIMARY KEY, n int); INSERT INTO t (n) VALUES (1), (2);
+        CREATE TABLE "prüfung" (id serial PRIMARY KEY);
+        ALTER TABLE t ENABLE ROW LEVEL SECURITY, FORCE ROW LEVEL SECURITY; CREATE POLICY everybody ON t USING (true);
+        CREATE FUNCTION audited() RETURNS trigger LANGUAGE plpgsql
+            AS 'BEGIN INSERT INTO public."prüfung" DEFAULT VALUES; RETURN NULL; END';
+        CREATE TRIGGER audited AFTER INSERT ON t FOR EACH ROW EXECUTE FUNCTION audited();
+        ALTER TABLE t ENABLE ALWAYS TRIGGER audited;
+        CREATE MATERIALIZED VIEW sums AS SELECT sum(n) FROM t"""
+    with source_of(cluster, definitions) as source:
+        source.sql("ALTER ROLE shop BYPASSRLS", "SELECT pg_switch_wal()", "CHECKPOINT")
+        database(primary, "import", source.uri(), "--follow")
+        shrink(primary)
+        cluster.facts["source_port"] = source.port
+        pause(cluster)
+        source.stop()
+
+
 # A recipe ends every node.
 RECIPES = {
     "0.2.0-one-host": partial(power_cut, 1),
@@ -308,8 +330,9 @@ RECIPES = {
     "0.5.0-stuck-former-primary": partial(stuck_archiver, "former primary"),
     "0.6.0-block-chain": block_chain,
     "0.7.0-replayed-discarded-commits": replayed_discarded_commits,
+    "0.9.0-followed-import": followed_import,
 }
-for release in ("0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"):
+for release in ("0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"):
     RECIPES[f"{release}-restore-ready"] = partial(parked_restore, "ready")
     RECIPES[f"{release}-restore-trial"] = partial(parked_restore, "trial")
     RECIPES[f"{release}-upgrade-trial"] = upgrade_trial

@@ -1,8 +1,8 @@
 """What a release stored, kept in stored/COMMIT.tar.xz: the Raft directories of three nodes (each with a snapshot and
 later log entries), a `raft backup` file, and the release's own answers to GET /state, since 0.2.0 to `token list`, and
-since 0.3.0 to GET /procedures. Since 0.8.0 the state has automatic slots. Since 0.4.0, COMMIT-incidents.tar.xz has the
-same for a cluster in two sites, after a scrub that found damage and a takeover. Never rewrite an archive. To add those
-of a new release:
+since 0.3.0 to GET /procedures. Since 0.8.0 the state has automatic slots, and since 0.9.0 the safe defaults and the
+members that can be synchronous. Since 0.4.0, COMMIT-incidents.tar.xz has the same for a cluster in two sites, after a
+scrub that found damage and a takeover. Never rewrite an archive. To add those of a new release:
 
     PYTHONPATH=tests PGQUORUM_BINARY=PROGRAM /usr/bin/python3 tests/cluster/releases/stored_release.py COMMIT
 """
@@ -38,7 +38,8 @@ def replicated_state(node):
     state = node.rest("/state")[1]
     for key in state:
         if key.startswith("members/"):
-            state[key] = {field: state[key][field] for field in ("conn_url", "api_url")}
+            state[key] = {field: state[key][field] for field in ("conn_url", "api_url", "counts")
+                          if field in state[key]}
     del state["voters"]
     return state
 

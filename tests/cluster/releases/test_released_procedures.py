@@ -12,7 +12,7 @@ from lab.features.releases import LAST, install
 from lab.features.restore import assert_everywhere, insert, prepare, record, restore, wait_record, with_an_accident
 from lab.processes import wait_for
 
-STORED = ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"]
+STORED = ["0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"]
 RELEASES = [*(pytest.param(release, marks=pytest.mark.postgresql("stored_clusters")) for release in STORED), LAST]
 
 

@@ -15,7 +15,7 @@ from stored_release import SITES, STORED, StoredCluster, place_in_sites, replica
 pytestmark = pytest.mark.gate
 
 COMMITS = {"0.1.0": "03f9f78", "0.2.0": "c9458f8", "0.3.0": "3b46ea49", "0.4.0": "0c106702", "0.5.0": "4e13a12f",
-           "0.6.0": "f9aa6b70", "0.7.0": "ff35119b", "0.8.0": "0df7862d"}
+           "0.6.0": "f9aa6b70", "0.7.0": "ff35119b", "0.8.0": "0df7862d", "0.9.0": "46d88cfe"}
 
 
 def since(release):
@@ -102,6 +102,17 @@ def test_automatic_slots(cluster):
         found = current_state(node, stored)
         assert found["cluster"]["format"] >= 4
         assert_contains(found["slots"], stored["slots"], ["in_snapshot", "in_log"])
+
+
+@pytest.mark.parametrize("cluster", since("0.9.0"), indirect=True)
+def test_safe_defaults_and_members_that_count(cluster):
+    stored = stored_state(cluster)
+    assert stored["cluster"]["safe_defaults"] and all(stored[f"members/{node}"]["counts"] for node in cluster.nodes)
+    cluster.start()
+    for node in cluster.nodes:
+        found = current_state(node, stored)
+        assert found["cluster"]["format"] >= 5 and found["cluster"]["safe_defaults"]
+        assert all(found[f"members/{each}"]["counts"] for each in cluster.nodes)
 
 
 @pytest.mark.parametrize("cluster", [f"{commit}-incidents" for commit in since("0.4.0")], indirect=True)

@@ -23,7 +23,6 @@
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/config/config.h"
 #include "pgquorum/raft/dcs.h"
-#include "pgquorum/raft/previous_release.h"
 #include "pgquorum/raft/sites.h"
 #include "pgquorum/raft/state.h"
 #include "pgquorum/raft/status.h"
@@ -300,7 +299,6 @@ static bool agent_make_status(struct agent *a)
     s->holds_all = pg->holds_all;
     s->holds_consumers = pg->holds_consumers;
     s->unlogged = pg->unlogged;
-    previous_release_fill_status(s);
     s->still_open = pg->order == PG_ORDER_STOP && pg_is_open(pg) && !pg->shut_out;
     text_replace(&s->applications, pg->applications != NULL ? strdup(pg->applications) : NULL);
     status_subscriptions(a, s);

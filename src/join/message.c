@@ -11,10 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum {
-    VERSION_WITHOUT_RELEASE = 1,
-    VERSION = 2,
-};
+enum { VERSION = 2 };
 
 void join_address(const char *host, unsigned port, char ret[ADDR_LEN])
 {
@@ -25,12 +22,8 @@ void join_request_encode(const struct join_request *request, struct buf *out)
 {
     buf_auto body = {.max = JOIN_REQUEST_MAX};
 
-    if (request->release[0] != 0) {
-        buf_u8(&body, VERSION);
-        buf_str(&body, request->release);
-    } else {
-        buf_u8(&body, VERSION_WITHOUT_RELEASE);
-    }
+    buf_u8(&body, VERSION);
+    buf_str(&body, request->release);
     buf_u8(&body, (uint8_t)request->step);
     buf_append(&body, request->proof, sizeof(request->proof));
     buf_append(&body, request->attempt, sizeof(request->attempt));
@@ -80,8 +73,9 @@ static void read_hash(struct reader *reader, uint8_t ret[TOKEN_HASH_LEN])
 
 static bool request_valid(const struct join_request *request)
 {
-    return request->step >= JOIN_ASK && request->step <= JOIN_CLAIM && request->name[0] != 0 &&
-           config_name_valid(request->name) && (request->replaces[0] == 0 || config_name_valid(request->replaces)) &&
+    return request->release[0] != 0 && request->step >= JOIN_ASK && request->step <= JOIN_CLAIM &&
+           request->name[0] != 0 && config_name_valid(request->name) &&
+           (request->replaces[0] == 0 || config_name_valid(request->replaces)) &&
            (is_ip(request->host) || is_host_name(request->host)) && request->ports[JOIN_PORT_RAFT] != 0 &&
            request->ports[JOIN_PORT_API] != 0 && request->site_mode <= SITES_SYNCHRONOUS + 1;
 }
@@ -98,10 +92,9 @@ int join_request_decode(const void *bytes, size_t len, struct join_request *ret)
     version = reader_u8(&reader);
     if (version > VERSION)
         return ERR_NEWER;
-    if (version == VERSION)
-        reader_str(&reader, request.release, sizeof(request.release));
-    if (version != VERSION_WITHOUT_RELEASE && request.release[0] == 0)
-        return ERR_MALFORMED;
+    if (version < VERSION)
+        return ERR_INVALID;
+    reader_str(&reader, request.release, sizeof(request.release));
     request.step = reader_u8(&reader);
     read_hash(&reader, request.proof);
     read_hash(&reader, request.attempt);

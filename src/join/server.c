@@ -310,14 +310,11 @@ static bool describe_use(struct session *session)
     return peers_canonical_address(address, use->raft_addr) == 0 && join_hash(request->attempt, use->attempt);
 }
 
-/* The previous release does not name itself, and its request is the same as that of an older one. So such a request is
- * served only while a member still runs the previous release. If the host is older after all, the upgraded members
- * refuse its agent. */
-static bool host_is_too_old(const struct join_request *request, const struct state *state)
+static void refuse_old_host(struct session *session)
 {
-    if (request->release[0] != 0)
-        return release_is_too_old(request->release);
-    return !ANY_OF(state->members, state->members_nr, m, same_text(m->version, PREVIOUS_RELEASE));
+    refuse(session, true,
+           "the joining host's pgquorum is too old for this cluster, which runs " PGQUORUM_VERSION
+           ". Install that release on the joining host, and repeat the command with the same token");
 }
 
 static void serve(struct session *session)
@@ -340,10 +337,8 @@ static void serve(struct session *session)
     running = cluster_running_in_place(agent, &session->use);
     if (!dcs_quorum(agent_dcs(agent)) || !dcs_caught_up(agent_dcs(agent))) {
         refuse(session, false, "this member has no contact with a majority of the voters");
-    } else if (host_is_too_old(&session->request, state)) {
-        refuse(session, true,
-               "the joining host's pgquorum is too old for this cluster, which runs " PGQUORUM_VERSION
-               ". Install that release on the joining host, and repeat the command with the same token");
+    } else if (release_is_too_old(session->request.release)) {
+        refuse_old_host(session);
     } else if (rotation_running(state) != NULL) { /* the host would get outdated secrets (S40) */
         refuse(session, true, "the cluster is rotating its secrets; create a new token when that has ended");
     } else if (!state_token_use_allowed(state, &session->use, reason)) {
@@ -382,6 +377,8 @@ static void received(void *ctx, struct net_conn *conn, const void *bytes, size_t
         serve(session);
     else if (rv == ERR_NEWER)
         refuse(session, false, "this member's pgquorum is too old for the joining host's");
+    else if (rv == ERR_INVALID)
+        refuse_old_host(session);
     else if (rv != ERR_BUSY)
         refuse(session, true, "the request is malformed");
     OPENSSL_cleanse(session->request.proof, sizeof(session->request.proof));

@@ -181,20 +181,20 @@ def test_life_of_a_cluster(controller):
 
 def test_older_release_is_upgraded_only_in_a_pause(controller, deb, tmp_path):
     hosts = controller.site.hosts
-    controller.variables["pgquorum_package"] = str(released_deb(deb, "0.7.0", tmp_path))
+    controller.variables["pgquorum_package"] = str(released_deb(deb, releases.TOO_OLD, tmp_path))
     controller.play()
     primary = wait_streaming(hosts)
     controller.variables["pgquorum_package"] = str(deb)
     with Application(lambda: primary.address, password(hosts[0])).undisturbed():
         controller.play(fails="cannot share a cluster")
-        assert primary.text("pgquorum version main").count(": pgquorum 0.7.0") == 3
+        assert primary.text("pgquorum version main").count(f": pgquorum {releases.TOO_OLD}") == 3
 
         primary.run("pgquorum pause --wait")
         for host in sorted(hosts, key=lambda host: host is primary):
             host.run("systemctl stop pgquorum")
         controller.play()
         primary.run("pgquorum resume --wait")
-    assert wait_streaming(hosts) is primary and "0.7.0" not in primary.text("pgquorum version main")
+    assert wait_streaming(hosts) is primary and releases.TOO_OLD not in primary.text("pgquorum version main")
 
 
 def test_additions_to_a_released_cluster(controller, deb, tmp_path):

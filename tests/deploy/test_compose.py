@@ -146,7 +146,7 @@ def start_released(p, release):
 
 def test_older_release_is_upgraded_all_at_once(image):
     with project(image, PGQUORUM_IMAGE="localhost/released") as p:
-        start_released(p, "0.7.0")
+        start_released(p, releases.TOO_OLD)
         del p.machine.variables["PGQUORUM_IMAGE"]
         with p.application() as app:
             others = [p.inspect(name)["Id"] for name in ("pg2", "pg3")]

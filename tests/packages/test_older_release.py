@@ -6,11 +6,10 @@ from by_hand import install_postgresql
 from lab.backends.systemd import output, wait_streaming
 from lab.features.appliance import application, init_and_join, wait_settled
 from lab.features.released_package import released_deb
-from lab.features.releases import LAST
+from lab.features.releases import LAST, TOO_OLD
 from lab.processes import wait_for
 
 pytestmark = pytest.mark.parametrize("site", ["bookworm"], indirect=True)
-TOO_OLD = "0.7.0"
 UPGRADE = "apt-get -q -y install ./pgquorum_*.deb"
 RUNNING = "systemctl show -P MainPID pgquorum; pgrep --oldest --exact postgres || true; pgquorum --version"
 

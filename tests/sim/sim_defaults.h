@@ -1,4 +1,4 @@
-/* Holds the switch to the safe defaults back, as the agents of release 0.8.0 do by not knowing it. */
+/* Holds the switch to the safe defaults back, so that the state stays as release 0.8.0 has stored it. */
 #ifndef PGQUORUM_TESTS_SIM_DEFAULTS_H
 #define PGQUORUM_TESTS_SIM_DEFAULTS_H
 

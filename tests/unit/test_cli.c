@@ -1604,15 +1604,15 @@ static void numbers_in_quotes(void **state)
 #define RECORDS(n1, n2) "{\"members/n1\": {\"version\": \"" n1 "\"}, \"members/n2\": {\"version\": \"" n2 "\"}}"
 #define N1_RUNS(version) "{\"patroni\": {\"name\": \"n1\"}, \"pgquorum\": {\"version\": \"" version "\"}}"
 #define TOO_OLD(member)                                                                                    \
-    "Error: " member " runs pgquorum 0.7.0, which is too old for this program, " PGQUORUM_VERSION ". " \
+    "Error: " member " runs pgquorum 0.8.0, which is too old for this program, " PGQUORUM_VERSION ". " \
     RELEASE_WAYS_UP "\n"
 
 static void old_agent_is_refused(void **state)
 {
     struct fixture *f = *state;
 
-    serve(f, CLUSTER, RECORDS("0.7.0", "0.7.0"));
-    on(f, "GET", "/patroni", 503, N1_RUNS("0.7.0"), NULL);
+    serve(f, CLUSTER, RECORDS("0.8.0", "0.8.0"));
+    on(f, "GET", "/patroni", 503, N1_RUNS("0.8.0"), NULL);
     on(f, "PATCH", "/config", 200, "{}", NULL);
     assert_run(f, 1, "", "reload --force", "", TOO_OLD("n1"));
     assert_null(request_seen(f, "POST"));
@@ -1623,7 +1623,7 @@ static void old_peer_of_the_previous_release_is_refused(void **state)
 {
     struct fixture *f = *state;
 
-    serve(f, CLUSTER, RECORDS(PREVIOUS_RELEASE, "0.7.0"));
+    serve(f, CLUSTER, RECORDS(PREVIOUS_RELEASE, "0.8.0"));
     on(f, "GET", "/patroni", 200, N1_RUNS(PREVIOUS_RELEASE), NULL);
     assert_run(f, 1, "", "list", "", TOO_OLD("n2"));
 }
@@ -1633,7 +1633,7 @@ static void old_records_alone_refuse_nothing(void **state)
 {
     struct fixture *f = *state;
 
-    serve(f, CLUSTER_OF(N1 ", {\"name\": \"n2\", \"state\": \"unreachable\"}", ""), RECORDS("0.7.0", "0.7.0"));
+    serve(f, CLUSTER_OF(N1 ", {\"name\": \"n2\", \"state\": \"unreachable\"}", ""), RECORDS("0.8.0", "0.8.0"));
     on(f, "GET", "/patroni", 200, N1_RUNS(PREVIOUS_RELEASE), NULL);
     on(f, "GET", "/patroni", 200, N1_RUNS(PGQUORUM_VERSION), NULL);
     assert_run(f, 0, "", "list", NULL, "");

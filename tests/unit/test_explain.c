@@ -133,8 +133,6 @@ static void test_losses(void **state)
     t.f.sync_standbys = 1;
     t.p[1].in_sync = true;
     expect_loss(&t, 0, "n1 takes over in about 4 s; no acknowledged write is lost, unless its client has canceled");
-    t.s[0].cancel_held = true; /* as 0.8.0 reports an outdated module */
-    expect_loss(&t, 0, "is lost, unless its client has canceled");
     expect_loss(&t, 1, "writes wait until another standby is synchronous");
     t.p[1].nofailover = true;
     expect_loss(&t, 0, "no member may take over: writes stop until n0 is back");

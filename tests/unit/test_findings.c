@@ -434,11 +434,11 @@ static void a_member_that_is_too_old_is_named(void **state)
     struct judge_scene *t = *state;
 
     for (unsigned i = 0; i < JUDGE_MEMBERS; i++) /* as after an upgrade of all at once */
-        strcpy(t->state.members[i].version, "0.7.0");
+        strcpy(t->state.members[i].version, "0.8.0");
     expect_none(t, "member_too_old");
     lose(t, 1);
     lasts(t, 5);
-    assert_non_null(strstr(expect(t, "member_too_old", "n1", FINDING_WRONG, "last ran pgquorum 0.7.0")->advice,
+    assert_non_null(strstr(expect(t, "member_too_old", "n1", FINDING_WRONG, "last ran pgquorum 0.8.0")->advice,
                            "upgrade or remove it. " RELEASE_WAYS_UP));
     expect_none(t, "member_unreachable");
     strcpy(t->state.members[1].version, PREVIOUS_RELEASE);
@@ -539,8 +539,6 @@ static void commit_module(void **state)
     t->scene.dynconf.hold_commit_cancel = true;
     t->s[0].holds_all = true;
     expect_none(t, "cancel_not_held");
-    expect(t, "commit_module_missing", "n1", FINDING_RISK, "without the commit module");
-    t->s[1].cancel_held = true; /* as 0.8.0 reports an outdated module */
     expect(t, "commit_module_missing", "n1", FINDING_RISK, "without the commit module");
     t->s[1].holds_all = true;
     expect_none(t, "commit_module_missing");

@@ -174,7 +174,9 @@ static void test_a_lasting_authority_keeps_its_key(void **unused)
 
 static void test_request(void **unused)
 {
-    struct join_request request = {.step = JOIN_CLAIM, .name = "n2", .host = "fd00::3", .ports = {7008, 8008}}, parsed;
+    struct join_request request = {
+        .release = "0.9.0", .step = JOIN_CLAIM, .name = "n2", .host = "fd00::3", .ports = {7008, 8008}};
+    struct join_request parsed;
     struct buf bytes;
 
     (void)unused;
@@ -188,12 +190,7 @@ static void test_request(void **unused)
     assert_int_equal(join_request_decode(bytes.bytes, bytes.len, &parsed), ERR_MALFORMED);
     assert_int_equal(join_request_decode("\x01\x02\0\0", 4, &parsed), ERR_TOOBIG);
     assert_int_equal(join_request_decode("\x01\0\0\0\x03", 5, &parsed), ERR_NEWER);
-    assert_string_equal(parsed.release, "");
-    assert_int_equal(bytes.bytes[sizeof(uint32_t)], 1); /* the only format that 0.8.0 accepts */
-    buf_clear(&bytes);
-    snprintf(request.release, sizeof(request.release), "0.9.0");
-    join_request_encode(&request, &bytes);
-    assert_int_equal(join_request_decode(bytes.bytes, bytes.len, &parsed), 0);
+    assert_int_equal(join_request_decode("\x01\0\0\0\x01", 5, &parsed), ERR_INVALID);
     assert_string_equal(parsed.release, "0.9.0");
     buf_clear(&bytes);
     snprintf(request.host, sizeof(request.host), "db.example");

@@ -774,7 +774,7 @@ static struct world *in_sites(const char *layout, const char *voters)
         struct state_member *m = record(w, name, i + 1, witness ? MEMBER_WITNESS : MEMBER_VOTER);
 
         m->site[0] = (char)(isalpha(layout[i]) ? tolower(layout[i]) : 0);
-        strcpy(m->version, "0.8.0");
+        strcpy(m->version, "0.9.0");
         server(w, name, i + 1, voters[i] == 'v' ? ENGINE_VOTER : ENGINE_STANDBY);
         if (i + 1 != w->v.self_id)
             w->peers[w->peers_nr++] =

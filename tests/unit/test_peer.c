@@ -260,16 +260,6 @@ static void hello_round_trip(void **state)
     }
 }
 
-/* Release 0.8.0 reads these bits of the flags, which follow the magic and the version. */
-static void hello_has_the_flags_of_the_previous_release(void **state)
-{
-    uint8_t bytes[HELLO_SIZE];
-
-    (void)state;
-    hello_encode(&(struct hello){.version = HELLO_VERSION}, bytes);
-    assert_int_equal(bytes[12], 4 | 8 | 64);
-}
-
 static void verdicts(void **state)
 {
     (void)state;
@@ -1842,7 +1832,6 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(hello_round_trip),
-        cmocka_unit_test(hello_has_the_flags_of_the_previous_release),
         cmocka_unit_test(verdicts),
         cmocka_unit_test(addresses),
         cmocka_unit_test(first_identity),

@@ -43,7 +43,7 @@ static void fill(struct member_status *s)
     strcpy(s->reason_code, "following");
     strcpy(s->reason_cause, "start_failed");
     s->holds_consumers = true;
-    s->cancel_held = s->holds_all = s->still_open = s->holds_received_wal = s->waited_out = true;
+    s->holds_all = s->still_open = s->holds_received_wal = s->waited_out = true;
     s->receive_speed = 20;
     s->replay_speed = 21;
     s->pending_restart_reason = strdup("{\"max_connections\": {\"old_value\": \"100\"}}");
@@ -68,14 +68,14 @@ static void fill(struct member_status *s)
     s->needs_backup = s->asks_reinit = true;
     strcpy(s->reinit_granted, "node3");
     s->reinit_us = 22;
-    s->reports_links = s->own_sync_names = true;
+    s->own_sync_names = true;
     strcpy(s->unlinked, "node2, node3");
     s->procedure_version = 23;
     s->lent = true;
     s->stop_lsn = 24;
     s->watchdog_required = true;
     s->damaged_us = 23;
-    s->many_slots = s->replay_paused = s->replay_delayed = true;
+    s->replay_paused = s->replay_delayed = true;
     s->damage = (struct damage_status){DAMAGE_RETURNED, "1 in table t", 5, 4, DATA_INCOMPLETE, "table u", "n3"};
     strcpy(s->damaged_source, "node2");
     s->damaged_source_ms = 6;
@@ -174,7 +174,7 @@ static void test_round_trip(void **state)
     assert_string_equal(t.reason_code, "following");
     assert_string_equal(t.reason_cause, "start_failed");
     assert_true(t.holds_consumers);
-    assert_true(t.cancel_held && t.holds_all && t.still_open && t.holds_received_wal && t.waited_out);
+    assert_true(t.holds_all && t.still_open && t.holds_received_wal && t.waited_out);
     assert_true(t.origin.id == 7 && t.origin.parent == 5 && t.origin.lsn == 0x3000000);
     assert_true(t.receive_speed == 20 && t.replay_speed == 21);
     assert_string_equal(t.pending_restart_reason, s.pending_restart_reason);

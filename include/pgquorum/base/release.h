@@ -4,8 +4,8 @@
 
 #include <stdbool.h>
 
-#define PREVIOUS_RELEASE "0.8.0"
-enum { PREVIOUS_COMMAND_FORMAT = 4 }; /* no older release knows it, so it tells them apart in a handshake */
+#define PREVIOUS_RELEASE "0.9.0"
+enum { PREVIOUS_COMMAND_FORMAT = 5 }; /* no older release knows it, so it tells them apart in a handshake */
 
 /* Ends each refusal. */
 #define RELEASE_WAYS_UP                                                                                                \

@@ -64,7 +64,7 @@ enum join_port {
 };
 
 struct join_request {
-    char release[NAME_LEN]; /* of the joining host; "" in the format of 0.8.0, which has none */
+    char release[NAME_LEN]; /* of the joining host */
     enum join_step step;
     uint8_t proof[TOKEN_HASH_LEN];
     uint8_t attempt[TOKEN_HASH_LEN]; /* random; the same when an interrupted join is repeated */
@@ -76,7 +76,8 @@ struct join_request {
 
 void join_request_encode(const struct join_request *request, struct buf *out);
 void join_answer_encode(const json_t *answer, struct buf *out);
-/* Both take all bytes received so far. ERR_BUSY: more must come. ERR_TOOBIG, ERR_MALFORMED, ERR_NEWER. */
+/* Both take all bytes received so far. ERR_BUSY: more must come. ERR_TOOBIG, ERR_MALFORMED, ERR_NEWER.
+ * ERR_INVALID: the request has the format of a release that is too old. */
 int join_request_decode(const void *bytes, size_t len, struct join_request *ret);
 int join_answer_decode(const void *bytes, size_t len, json_t **ret); /* a new reference to an object */
 /* "host:port", with brackets for IPv6. */

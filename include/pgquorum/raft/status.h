@@ -391,10 +391,7 @@ struct member_status {
     char *findings; /* JSON (judge_own_text) */
     char *notify;   /* JSON (notify.h) */
 
-    /* Only 0.8.0 reads these, so they go in 0.10.0. Their places on the wire stay. */
-    bool reports_links; /* `unlinked` and `own_sync_names` are known */
-    bool many_slots;    /* this member accepts more than SLOTS_MAX slots in a status */
-    bool cancel_held;   /* its server has a commit module */
+    bool retired; /* takes the places on the wire of flags that no member reads any more */
 };
 
 void member_status_init(struct member_status *s);

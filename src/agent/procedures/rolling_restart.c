@@ -105,10 +105,7 @@ static const struct slot_status *slot_awaiting_module(const struct member_status
 {
     json_auto_t *changes = json_from_text(s->pending_restart_reason), *ignored = json_from_text(s->ignored_slots);
 
-    if (s->holds_all)
-        return NULL;
-    /* A member of 0.8.0 gives the second reason if its server has the module of 0.7.0. */
-    if (json_given(changes, "hold_commit_cancel") == NULL && json_given(changes, "commit_module") == NULL)
+    if (s->holds_all || json_given(changes, "hold_commit_cancel") == NULL)
         return NULL;
     return FIRST_OF(s->slots, s->slots_nr, slot, slot->logical && undeclared_at_risk(ignored, slot));
 }

@@ -11,7 +11,6 @@
 #include "cli/wait.h"
 #include "os/blocking_sql.h"
 #include "pgquorum/base/json.h"
-#include "pgquorum/base/release.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 
@@ -40,19 +39,6 @@ static void say_command(const struct import *im, const char *before, const char 
 }
 
 /* ---- the beginning ---- */
-
-/* Only this release records whether a failover has kept the subscription's rows. */
-void follow_check_members(struct import *im)
-{
-    EACH_ITEM(cluster_members(im->cluster), member) {
-        const char *name = member_text(member, "name");
-        char key[sizeof("members/") + NAME_LEN];
-
-        snprintf(key, sizeof(key), "members/%s", name);
-        if (member_is(json_object_get(im->cluster->state, key), "version", PREVIOUS_RELEASE))
-            db_fail(im->setup, "%s runs pgquorum " PREVIOUS_RELEASE "; upgrade it before --follow", name);
-    }
-}
 
 static bool agents_know_it(struct import *im)
 {

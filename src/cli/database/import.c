@@ -163,7 +163,6 @@ static void check_following(struct import *im)
 {
     if (!im->follow.wanted)
         return;
-    follow_check_members(im);
     publisher_check(im);
     omitted_report_size(im);
 }

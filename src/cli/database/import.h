@@ -452,7 +452,6 @@ bool subscription_drop(struct import *im, struct db *home);
 
 /* ---- follow.c ---- */
 
-void follow_check_members(struct import *im);
 void follow_await_agents(struct import *im);
 void follow_report(struct import *im);
 /* Finds and locks the import that --finish or --cancel means. */

@@ -7,6 +7,7 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/release.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/tls.h"
 #include "pgquorum/join/join_protocol.h"
@@ -56,6 +57,10 @@ static enum exchange_result interpret(int rv, json_t **answer, char errmsg[ERRMS
         return errmsg_fail(EXCHANGE_UNKNOWN_TOKEN, errmsg, "it does not know this token");
     if (rv != 0)
         return errmsg_fail(EXCHANGE_FAILED, errmsg, "no answer of a pgquorum member: %s", err_text(rv));
+    if (json_object_get(*answer, "release") == NULL) {
+        json_replace(answer, NULL);
+        return errmsg_fail(EXCHANGE_FAILED, errmsg, "its pgquorum is older than " PREVIOUS_RELEASE ". " RELEASE_WAYS_UP);
+    }
     if (json_object_get(*answer, "error") == NULL)
         return EXCHANGE_ANSWERED;
     errmsg_set(errmsg, "%s", member_text(*answer, "error"));
@@ -64,41 +69,23 @@ static enum exchange_result interpret(int rv, json_t **answer, char errmsg[ERRMS
     return result;
 }
 
-/* Returns false, with errmsg, if it cannot connect. Otherwise *ret_rv is the result of the exchange. */
-static bool send_request(const struct joiner *joiner, const struct join_request *request, const char *address,
-                         int *ret_rv, json_t **ret_answer, char errmsg[ERRMSG_LEN])
-{
-    struct tls_context *context = NULL;
-    struct tls *tls = NULL;
-    int fd = tcp_connect(address, errmsg);
-
-    if (fd < 0)
-        return false;
-    if (tls_guest_new(joiner->keys.id, joiner->keys.tls_key, &context, errmsg) == 0)
-        tls = tls_new(context, false, NULL);
-    *ret_rv = tls != NULL ? converse(fd, tls, request, ret_answer) : ERR_NOMEM;
-    tls_free(tls);
-    tls_context_free(context);
-    close(fd);
-    return true;
-}
-
 enum exchange_result join_exchange(const struct joiner *joiner, enum join_step step, const char *address,
                                    json_t **ret_answer, char errmsg[ERRMSG_LEN])
 {
     struct join_request request = joiner->request;
-    int rv;
+    struct tls_context *context = NULL;
+    struct tls *tls = NULL;
+    int fd = tcp_connect(address, errmsg), rv;
 
     *ret_answer = NULL;
-    request.step = step;
-    if (!send_request(joiner, &request, address, &rv, ret_answer, errmsg))
+    if (fd < 0)
         return EXCHANGE_UNREACHABLE;
-    /* A member of 0.8.0 has refused the request for its format, without any effect. This goes in 0.10.0. */
-    if (rv == 0 && json_object_get(*ret_answer, "release") == NULL) {
-        json_replace(ret_answer, NULL);
-        request.release[0] = '\0';
-        if (!send_request(joiner, &request, address, &rv, ret_answer, errmsg))
-            return EXCHANGE_UNREACHABLE;
-    }
+    request.step = step;
+    if (tls_guest_new(joiner->keys.id, joiner->keys.tls_key, &context, errmsg) == 0)
+        tls = tls_new(context, false, NULL);
+    rv = tls != NULL ? converse(fd, tls, &request, ret_answer) : ERR_NOMEM;
+    tls_free(tls);
+    tls_context_free(context);
+    close(fd);
     return interpret(rv, ret_answer, errmsg);
 }

@@ -35,9 +35,8 @@ int join_check_releases(struct joiner *joiner)
     json_auto_t *state = NULL;
     char errmsg[ERRMSG_LEN];
 
-    /* A member that names its release has no old peer. One of the previous release may have, and it answers just as an
-     * older one does. Only the members' records tell them apart. */
-    if (json_object_get(joiner->facts, "release") != NULL)
+    /* An upgraded member has no old peer. One of the previous release may have, which only the members' records show. */
+    if (release_is_upgraded(member_text(joiner->facts, "release")))
         return 0;
     EACH_ITEM(members, member) {
         if (state == NULL && member_flag(member, "running"))

@@ -310,7 +310,7 @@ static void missing_declaration(const json_t *answer, const char *only, char ret
 }
 
 /* Waits until the leader's agent has had another answer from its server. A leader that cannot be asked is left to the
- * other members' verdict, and an agent of 0.8.0 does not tell. */
+ * other members' verdict. */
 static bool await_inspection(const struct cli *cli, const json_t *leader, uint64_t limit_ms)
 {
     struct wait wait =

@@ -63,7 +63,7 @@ static uint64_t parse_promise(const char *reason)
     return lsn_parse(text, &lsn) ? lsn : 0;
 }
 
-/* It follows the promise, which release 0.8.0 looks for at the beginning. */
+/* It follows the promise, which its readers look for at the beginning. */
 #define UNSURE "other members may have later commits; "
 
 void released_add_unsure(char reason[REASON_LEN])

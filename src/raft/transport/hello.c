@@ -4,7 +4,6 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/scoped.h"
-#include "pgquorum/raft/previous_release.h"
 
 #include <arpa/inet.h>
 #include <assert.h>
@@ -24,6 +23,7 @@
 static const char hello_magic[8] = {'p', 'g', 'q', 'u', 'o', 'r', 'u', 'm'};
 static const char verdict_magic[4] = {'p', 'g', 'q', 'v'};
 
+/* Do not reuse 4, 8 and 64: the previous release always sets them. */
 enum { FLAG_FRESH = 1, FLAG_JOINED = 2, FLAG_ESTABLISHED = 16, FLAG_NEW_NONVOTER = 32 };
 enum { CLAIM_VOTES = 1, CLAIM_MAJORITY = 2, CLAIM_PRIMARY = 4, CLAIM_AWAY = 8 };
 enum { VERDICT_DIVERGED_AT = sizeof verdict_magic + 1 };
@@ -81,8 +81,7 @@ void hello_encode(const struct hello *h, uint8_t ret[HELLO_SIZE])
     buf_append(&out, hello_magic, sizeof hello_magic);
     buf_u32(&out, h->version);
     buf_u32(&out, (h->fresh ? FLAG_FRESH : 0u) | (h->joined ? FLAG_JOINED : 0u) |
-                      (h->established ? FLAG_ESTABLISHED : 0u) | (h->new_nonvoter ? FLAG_NEW_NONVOTER : 0u) |
-                      PREVIOUS_RELEASE_HELLO_FLAGS);
+                      (h->established ? FLAG_ESTABLISHED : 0u) | (h->new_nonvoter ? FLAG_NEW_NONVOTER : 0u));
     buf_append(&out, h->cluster_id, sizeof h->cluster_id);
     buf_u64(&out, h->generation);
     buf_u64(&out, h->id);

@@ -1,4 +1,4 @@
-"""A pending restart replaces an older commit module. Until then, that of 0.7.0 counts as none."""
+"""A server outlives its agents. It keeps the commit module of its start, or none, until a pending restart has run."""
 
 import contextlib
 
@@ -27,29 +27,22 @@ def pending(node):
     return set(node.rest("/patroni")[1].get("pending_restart_reason", ()))
 
 
-def test_upgrade_from_0_7_0(make_cluster):
+def test_a_server_without_the_module(make_cluster):
     cluster = make_cluster(size=0)
-    current, cluster.binary = cluster.binary, releases.install(cluster, "0.7.0")
+    current, cluster.binary = cluster.binary, releases.install(cluster, releases.TOO_OLD)
     with_long_lease(init_cluster(lambda **_: cluster))
+    configure(cluster, "-s", "hold_commit_cancel=null")  # off in that release
+    cluster.cli("restart", "--force", cluster.nodes[0].settings()["scope"])
     primary = declare_slot(cluster)
     wait_copied(cluster)
     cluster.settle()
     first = cluster.standbys()[0]
-    postmasters = [node.postmaster() for node in cluster.nodes]
 
     with step("all agents are upgraded at once, in a pause"):
-        cluster.cli("pause", "--wait")
-        for node in cluster.nodes:
-            assert node.stop() == 0
-        cluster.binary = current
-        for node in cluster.nodes:
-            node.binary = current
-            node.start()
-        cluster.wait_healthy()
-        cluster.cli("resume", "--wait")
-        assert cluster.settle() is primary and [node.postmaster() for node in cluster.nodes] == postmasters
+        releases.upgrade_all_at_once(cluster, current)
+        assert cluster.settle() is primary
 
-    with step("each server counts as having no module"):
+    with step("each server needs a restart"):
         for node in cluster.nodes:
             seen_everywhere(first, MISSING, "risk", node)
             wait_for(lambda node=node: pending(node) == {"hold_commit_cancel"}, f"a pending restart of {node}")
@@ -74,9 +67,9 @@ def test_upgrade_from_0_7_0(make_cluster):
 
 
 def test_a_subscriber_goes_through_the_upgrade(make_cluster):
-    """The module of the last release holds a sender, so its automatic slot stays until the restart, and after it."""
+    """The module of 0.8.0 holds a sender, so its automatic slot stays until the restart, and after it."""
     cluster = make_cluster(size=0)
-    current, cluster.binary = cluster.binary, releases.install(cluster, releases.LAST)
+    current, cluster.binary = cluster.binary, releases.install(cluster, releases.TOO_OLD)
     with_long_lease(init_cluster(lambda **_: cluster))
     configure(cluster, "-p", "wal_level=logical")
     cluster.cli("restart", "--force", cluster.nodes[0].settings()["scope"])
@@ -98,9 +91,7 @@ def test_a_subscriber_goes_through_the_upgrade(make_cluster):
 
         generation = generation_after_row(1)
         with step("the agents are upgraded, and the servers run on"):
-            cluster.binary = current
-            for node in (*cluster.standbys(), primary):
-                releases.use(node, current)
+            releases.upgrade_all_at_once(cluster, current)
             for node in cluster.nodes:
                 wait_for(lambda node=node: pending(node) == {"commit_module"}, f"a pending restart of {node}")
             assert generation_after_row(2) == generation and qualified(cluster, primary) == set()

@@ -1,4 +1,4 @@
-"""Members of the previous release get all that they read from this one (raft/previous_release.h)."""
+"""Members of the previous release get all that they read from this one."""
 
 from lab.features import releases
 from lab.features.configuration import state

@@ -8,13 +8,11 @@ from lab import isolation
 from lab.backends.vip import CabledHost, VipCluster, served_by
 from lab.features.configuration import state
 from lab.features.procedures import postmasters, refusal, restart_agent
-from lab.features.releases import LAST, install, use
+from lab.features.releases import LAST, TOO_OLD, install, use
 from lab.features.vip import always, never_twice
 from lab.host import Host, token, voters
 from lab.processes import wait_for
 from lab.story import SOME, under_load, unnoticed
-
-TOO_OLD = "0.7.0"
 
 
 def released_cluster(make_cluster, release, size=3, options=(), host_type=Host, **more):

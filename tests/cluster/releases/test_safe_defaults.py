@@ -1,4 +1,4 @@
-"""An asynchronous cluster of the last release, made from files, gets the safe defaults with its last upgrade."""
+"""An asynchronous cluster of 0.8.0, made from files, gets the safe defaults when it resumes after its upgrade."""
 
 import json
 import shutil
@@ -9,8 +9,7 @@ import pytest
 from lab.features.canceled_commits import has_module
 from lab.features.configuration import configure, state
 from lab.features.findings import seen_everywhere
-from lab.features.releases import LAST, install, use
-from lab.features.synchronous import commits_alone, counted, fail, repair, returns, wait_counted, waiting_commit
+from lab.features.releases import TOO_OLD, install, replace_all_in_a_pause, upgrade_all_at_once
 from lab.processes import freeze, wait_for
 
 UNSET = {"synchronous_mode": None}
@@ -18,9 +17,9 @@ UNSET = {"synchronous_mode": None}
 
 def released_cluster(make_cluster, tags=({}, {}, {}), **options):
     cluster = make_cluster(ttl=5, **options)
-    last = install(cluster, LAST)
+    old = install(cluster, TOO_OLD)
     for node, own in zip(cluster.nodes, tags):
-        node.binary, node.extra = last, {"tags": own}
+        node.binary, node.extra = old, {"tags": own}
         node.write_config()
     cluster.start().settle()
     return cluster
@@ -35,8 +34,7 @@ def mode(node):
 
 
 def upgrade(cluster):
-    for node in cluster.nodes:
-        use(node, cluster.binary)
+    upgrade_all_at_once(cluster, cluster.binary)
     wait_for(lambda: all(map(has_switched, cluster.nodes)), "the switch")
     return cluster.settle()
 
@@ -51,20 +49,16 @@ def lose_the_primary(cluster, writers):
 
 
 @pytest.mark.parametrize("stored, expected", [(None, "quorum"), (False, "off")], ids=["default", "off"])
-def test_node_by_node_with_a_lost_host_at_each_stage(make_cluster, stored, expected):
+def test_the_upgrade_changes_only_the_defaults(make_cluster, stored, expected):
     cluster = released_cluster(make_cluster, dcs={"synchronous_mode": stored})
     first, config = cluster.nodes[0], cluster.nodes[0].rest("/config")[1]
     version = state(first)["cluster"]["config_version"]
     with cluster.writers() as writers:
-        for node in cluster.nodes:
-            assert not has_switched(first) and {mode(each) for each in cluster.nodes} == {"off"}
-            lose_the_primary(cluster, writers)
-            epoch = cluster.wait_primary().epoch()
-            use(node, cluster.binary)
-            assert cluster.wait_primary().epoch() == epoch, "an upgrade is no failover"
-        wait_for(lambda: all(map(has_switched, cluster.nodes)), "the switch")
+        assert not has_switched(first) and {mode(each) for each in cluster.nodes} == {"off"}
+        primary = cluster.wait_primary()
+        assert upgrade(cluster) is primary
         writers.wait_writes()
-    cluster.verify(writers, lost_is_allowed=True)
+    cluster.verify(writers)
 
     assert {mode(node) for node in cluster.nodes} == {expected}
     assert (first.rest("/config")[1], state(first)["cluster"]["config_version"]) == (config, version)
@@ -78,30 +72,6 @@ def test_node_by_node_with_a_lost_host_at_each_stage(make_cluster, stored, expec
     cluster.verify(writers, lost_is_allowed=expected == "off")
 
 
-def test_commits_go_on_alone_until_the_last_member_is_upgraded(make_cluster):
-    cluster = released_cluster(make_cluster, dcs={"synchronous_mode": "quorum"})
-    primary, standbys = cluster.wait_primary(), cluster.standbys()
-    configure(cluster, "-s", "ttl=30")
-    for node in (primary, standbys[0]):
-        use(node, cluster.binary)
-    cluster.wait_quorum()
-    for node in standbys:
-        fail(node)
-    commits_alone(primary)
-    for node in standbys:
-        repair(node)
-    cluster.settle()
-    assert counted(primary) == set()
-
-    use(standbys[1], cluster.binary)
-    wait_counted(cluster, cluster.nodes)
-    for node in standbys:
-        fail(node)
-    with waiting_commit(primary) as commit:
-        repair(standbys[0])
-        returns(commit)
-
-
 @pytest.mark.parametrize("statement, words", [
     ("alter system set synchronous_standby_names = 'ANY 1 (*)'", "your synchronous_standby_names"),
     ("alter role replicator set synchronous_commit = remote_apply", "remote_apply"),
@@ -110,7 +80,7 @@ def test_a_setting_that_only_the_server_knows_keeps_the_mode_off(make_cluster, s
     cluster = released_cluster(make_cluster, size=2, dcs=UNSET)
     primary = cluster.wait_primary()
     config = primary.rest("/config")[1]
-    cluster.cli("edit-config", "--force", "-s", "ttl=30")
+    cluster.patch({"ttl": 30})
     primary.sql(statement)
     primary.sql("select pg_reload_conf()")
     names = primary.value("show synchronous_standby_names")
@@ -132,7 +102,7 @@ def test_tags_that_would_end_automatic_failover_keep_the_mode_off(make_cluster):
 def test_strict_mode_that_is_asked_for_before_the_switch_needs_a_mode(make_cluster):
     cluster = released_cluster(make_cluster, size=2, dcs=UNSET)
     primary = cluster.wait_primary()
-    use(primary, cluster.binary)
+    replace_all_in_a_pause(cluster, cluster.binary)
     status, text = primary.rest("/config", "PATCH", {"synchronous_mode_strict": True})
     assert status == 400 and "set synchronous_mode" in text
     cluster.patch({"synchronous_mode_strict": True, "synchronous_mode": "quorum"}, primary)
@@ -144,8 +114,7 @@ def test_a_maintenance_window_loads_the_module_and_keeps_a_logical_slot(make_clu
     primary = cluster.wait_primary()
     primary.sql("select pg_create_logical_replication_slot('consumer', 'test_decoding')")
     seen_everywhere(primary, "slot_undeclared", "risk", primary)
-    for node in cluster.nodes:
-        use(node, cluster.binary)
+    upgrade_all_at_once(cluster, cluster.binary)
     wait_for(lambda: all(map(has_module, cluster.nodes)), "the window's restart", 240)
     assert cluster.settle() is primary
     assert primary.sql("select 1 from pg_replication_slots where slot_name = 'consumer'")
@@ -165,11 +134,9 @@ def test_strict_mode_in_the_file_is_not_dormant_when_the_copy_is_lost(make_clust
 
 def test_a_pause_holds_the_switch_back(make_cluster):
     cluster = released_cluster(make_cluster, dcs=UNSET)
-    cluster.cli("pause", "--wait")
-    for node in cluster.nodes:
-        use(node, cluster.binary)
+    replace_all_in_a_pause(cluster, cluster.binary)
     primary = cluster.wait_primary()
-    wait_for(lambda: LAST not in cluster.cli("version", cluster.scope).stdout, "every member's record")
+    wait_for(lambda: TOO_OLD not in cluster.cli("version", cluster.scope).stdout, "every member's record")
     configure(cluster, "-p", "work_mem=5MB")
     wait_for(lambda: primary.value("show work_mem") == "5MB", "the primary's agent to have worked meanwhile")
     assert not has_switched(primary) and primary.value("show synchronous_standby_names") == ""

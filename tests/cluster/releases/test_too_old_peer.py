@@ -4,13 +4,13 @@ import re
 
 from lab.features import releases
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
+from lab.features.releases import LAST, TOO_OLD
 from lab.host import init_cluster
 from lab.processes import wait_for
 from lab.story import step
 
-TOO_OLD = "0.7.0"
-REFUSED = "refused by this node: its pgquorum is older than 0.8.0"
-WAYS_UP = "Either upgrade every member to 0.8.0 first, one by one; or run `pgquorum pause`"
+REFUSED = f"refused by this node: its pgquorum is older than {LAST}"
+WAYS_UP = f"Either upgrade every member to {LAST} first, one by one; or run `pgquorum pause`"
 
 
 def old_cluster(make_cluster):
@@ -36,7 +36,7 @@ def wait_refused(node, others):
 
 def test_a_member_that_has_skipped_a_release_harms_nobody_and_can_take_that_step(make_cluster):
     cluster, present = old_cluster(make_cluster)
-    old, previous = cluster.binary, releases.install(cluster, releases.LAST)
+    old, previous = cluster.binary, releases.install(cluster, LAST)
     primary, (standby, other) = cluster.wait_primary(), cluster.standbys()
     with cluster.writers() as writers:
         with step("a standby"):

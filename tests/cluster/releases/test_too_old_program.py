@@ -3,12 +3,9 @@
 import json
 import os
 
-import pytest
-
-from lab.features.releases import LAST, install
+from lab.features.releases import LAST, TOO_OLD, install
 from lab.host import Host, token
 
-OLD = "0.7.0"
 WAYS_UP = (f"upgrade every member to {LAST} first", "run `pgquorum pause`, stop the agents on all hosts")
 
 
@@ -30,7 +27,7 @@ def uses(node, program):
 
 
 def assert_names_ways_up(text):
-    assert f"n1 runs pgquorum {OLD}, which is too old" in text and all(way in text for way in WAYS_UP), text
+    assert f"n1 runs pgquorum {TOO_OLD}, which is too old" in text and all(way in text for way in WAYS_UP), text
 
 
 def assert_join_is_refused(host, secret):
@@ -43,7 +40,7 @@ def assert_join_is_refused(host, secret):
 
 def test_old_cluster(make_cluster):
     cluster = make_cluster(size=0)
-    old = install(cluster, OLD)
+    old = install(cluster, TOO_OLD)
     first, secret = found(cluster, old)
     lost = host_of(cluster, "n2", old)
     lost.join(secret)
@@ -55,11 +52,12 @@ def test_old_cluster(make_cluster):
         result = cluster.cli(*command, check=False)
         assert result.returncode == 1, result
         assert_names_ways_up(result.stderr)
-    assert_names_ways_up(assert_join_is_refused(Host(cluster, "n3"), secret))
+    refusal = assert_join_is_refused(Host(cluster, "n3"), secret)
+    assert all(words in refusal for words in (f"its pgquorum is older than {LAST}", *WAYS_UP)), refusal
     assert (first.postmaster(), first.rest("/config")[1], uses(first, old)) == (postmaster, config, [1])
 
     # What the upgrade needs still works.
-    assert f"n2: pgquorum {OLD}" in cluster.cli("version", "n2").stdout
+    assert f"n2: pgquorum {TOO_OLD}" in cluster.cli("version", "n2").stdout
     cluster.cli("raft", "backup", f"{first.directory}/before.raft")
     assert os.path.getsize(f"{first.directory}/before.raft") > 0
     assert "Success" in cluster.cli("pause", "--wait").stdout
@@ -69,16 +67,23 @@ def test_old_cluster(make_cluster):
     assert list(cluster.members(first)) == ["n1"]
 
 
-@pytest.mark.parametrize("release", [OLD, LAST])
-def test_upgraded_cluster_refuses_an_older_join(make_cluster, release):
-    """The requests of the two releases are the same."""
+def test_old_member_beside_the_last_release(make_cluster):
+    """The member that answers the joining host is not too old itself."""
+    cluster = make_cluster(size=0)
+    _, secret = found(cluster, install(cluster, TOO_OLD))
+    second = host_of(cluster, "n2", install(cluster, LAST))
+    second.join(secret)
+    assert_names_ways_up(assert_join_is_refused(Host(cluster, "n3"), token(second, "create")["token"]))
+
+
+def test_upgraded_cluster_refuses_an_older_join(make_cluster):
     cluster = make_cluster(size=0)
     first, secret = found(cluster, cluster.binary)
-    host = host_of(cluster, "n2", install(cluster, release))
+    host = host_of(cluster, "n2", install(cluster, TOO_OLD))
     assert "Install that release on the joining host" in assert_join_is_refused(host, secret)
     assert uses(first, cluster.binary) == [0]
 
-    host.binary = cluster.binary
+    host.binary = install(cluster, LAST)
     host.join(secret)
     assert cluster.settle() is first
 

@@ -95,10 +95,10 @@ def adopted(make_cluster):
 
 
 def restored(make_cluster):
-    """From the backups of a cluster that the last release has run asynchronously."""
+    """From the backups of a cluster that 0.8.0 has run asynchronously."""
     cluster = make_cluster(shape.ShapedCluster, size=0)
     original = make_cluster(size=0)
-    original.binary = releases.install(original, releases.LAST)
+    original.binary = releases.install(original, releases.TOO_OLD)
     init_cluster(lambda **_: original, size=1)
     configure(original, "-s", "synchronous_mode=null", "-s", "hold_commit_cancel=null")
     wait_for(lambda: "hold_commit" not in Path(original.nodes[0].data, "patroni.dynamic.json").read_text(), "the copy")
@@ -131,12 +131,11 @@ def written_by_hand(make_cluster):
 
 def upgraded(make_cluster):
     cluster = make_cluster(FileCluster)
-    last = releases.install(cluster, releases.LAST)
+    old = releases.install(cluster, releases.TOO_OLD)
     for node in cluster.nodes:
-        node.binary = last
+        node.binary = old
     cluster.start().settle()
-    for node in cluster.nodes:
-        releases.use(node, cluster.binary)
+    releases.upgrade_all_at_once(cluster, cluster.binary)
     return restart_as_advised(cluster)
 
 

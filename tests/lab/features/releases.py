@@ -12,7 +12,7 @@ from lab.processes import run
 
 _ROWS = [line.split() for line in Path(ROOT, "scripts/releases").read_text().splitlines() if line[0] != "#"]
 BUILDS = {version: kind for kind, version, _ in _ROWS}  # the kinds of scripts/build, newest first
-LAST = next(iter(BUILDS))
+LAST, TOO_OLD = BUILDS
 
 
 def build(release):
@@ -52,3 +52,22 @@ def use(node, binary):
     node.start()
     node.cluster.wait_healthy()
     assert node.postmaster() == postmaster, f"the PostgreSQL of {node} ran on"
+
+
+def replace_all_in_a_pause(cluster, binary):
+    """The way up from a release that is too old. PostgreSQL keeps running, and the cluster stays paused."""
+    postmasters = [node.postmaster() for node in cluster.nodes]
+    cluster.cli("pause", "--wait")
+    for node in cluster.nodes:
+        assert node.stop() == 0
+    cluster.binary = binary
+    for node in cluster.nodes:
+        node.binary = binary
+        node.start()
+    cluster.wait_healthy()
+    assert [node.postmaster() for node in cluster.nodes] == postmasters
+
+
+def upgrade_all_at_once(cluster, binary):
+    replace_all_in_a_pause(cluster, binary)
+    cluster.cli("resume", "--wait")

@@ -33,6 +33,7 @@ static const struct cli_option init_options[] = {
     {0, "scope", "NAME", "The cluster's name; default main"},
     {0, "database", "NAME", "Also create this database, and a role of that name as its owner"},
     {0, "pgbouncer", NULL, "Run PgBouncer on every database host"},
+    {0, "pool-mode", "MODE", "With --pgbouncer: session (default) or transaction"},
     {0, "vip", "ADDRESS/PREFIX", "A virtual IP that follows the primary"},
     {0, "allow", "NETWORK", "Also admit clients from there, such as 10.1.0.0/16" REPEATS},
     {0, "locale", "LOCALE", "The locale of a new database; default C.UTF-8"},
@@ -146,6 +147,7 @@ static const struct cli_option dsn_options[] = {
     OPTIONS_END,
 };
 static const struct cli_option pgbouncer_options[] = {
+    {0, "pool-mode", "MODE", "session or transaction; default: as on the other hosts, or session"},
     PGBOUNCER_PORT_OPTION,
     {0, "no-start", NULL, "Write the files, but do not start PgBouncer"},
     {0, "timeout", "SECONDS", "Stop waiting after this long without progress; default 120"},

@@ -119,6 +119,7 @@ static const struct config_key keys[] = {
     {"pgbouncer.include_file", KEY_TEXT, 0, AT(pgbouncer.include_file), 0, 0, 0, NULL, NULL},
     {"pgbouncer.databases", KEY_MAP, 0, AT(pgbouncer.databases), 0, 0, 0, NULL, NULL},
     {"pgbouncer.manage_access", KEY_BOOL, 0, AT(pgbouncer.manage_access), 0, 0, 0, NULL, NULL},
+    {"pgbouncer.pool_mode", KEY_CHOICE, 0, AT(pgbouncer.pool_mode), 0, 0, 0, "session|transaction", NULL},
     {"pgbouncer.host", KEY_TEXT, 0, AT(pgbouncer.host), 0, 0, 0, "/var/run/postgresql", NULL},
     {"pgbouncer.port", KEY_INT, 0, AT(pgbouncer.port), 6432, 1, 65535, NULL, NULL},
     {"pgbouncer.remote", KEY_ADDRESSES, 0, AT(pgbouncer.remote), 0, 0, 0, NULL, NULL},

@@ -96,6 +96,8 @@ void config_check_pgbouncer(struct loading *l)
         config_problem(l, "pgbouncer.include_file", "is missing; a local PgBouncer needs it");
     if (c->manage_access && config_value(l, "postgresql.authentication.superuser") == NULL)
         config_problem(l, "pgbouncer.manage_access", "needs postgresql.authentication.superuser to read passwords");
+    if (c->pool_mode != NULL && !c->manage_access)
+        config_problem(l, "pgbouncer.pool_mode", "needs pgbouncer.manage_access; or set the mode in pgbouncer.ini");
     if (c->host[0] == '\0' || c->host[strcspn(c->host, ",\b\t\n\f\r")] != '\0' || strlen(c->host) >= ADDR_LEN)
         config_problem(l, "pgbouncer.host", "expected one socket directory or host");
     if (c->remote.n > PGBOUNCER_REMOTES_MAX)

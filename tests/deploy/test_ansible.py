@@ -133,6 +133,7 @@ def test_life_of_a_cluster(controller):
     backup = {"repository": "s3://backups/db", "s3_endpoint": bucket.endpoint, "s3_ca_file": "/srv/shared/s3.crt",
               "keep": "10d", "processes": 1}
     controller.variables.update(pgquorum_vip=f"{VIP}/24", pgquorum_pgbouncer=True, pgquorum_backup=backup,
+                                pgquorum_pool_mode="transaction",
                                 pgquorum_s3_key=KEY, pgquorum_s3_secret=SECRET, pgquorum_backup_passphrase=PASSPHRASE)
 
     hosts[2].power_off()
@@ -155,6 +156,7 @@ def test_life_of_a_cluster(controller):
     wait_streaming(hosts)
     backups = json.loads(hosts[0].text("pgquorum backup list --format json"))
     assert backups["encrypted"] and backups["backups"]
+    assert all(host.succeeds(f"grep 'pool_mode: transaction' {FILE}") for host in hosts)
     with Application(lambda: VIP, password(hosts[0]), port=6432) as app:
         def state():
             return [host.text(f"cat {FILE}; pgquorum show-config --versions; pgquorum token list -f json | wc -l;"

@@ -1,5 +1,6 @@
 """docs/pgbouncer.md, with Debian's package and service."""
 
+import contextlib
 import json
 
 import psycopg2
@@ -8,7 +9,7 @@ import pytest
 from lab.backends.systemd import reboot, wait_streaming
 from lab.features.appliance import install, new_token
 from lab.processes import wait_for
-from lab.sql import query
+from lab.sql import connect, query
 
 INI = "/etc/pgbouncer/pgbouncer.ini"
 
@@ -72,6 +73,12 @@ def test_a_running_cluster(site, deb):
     process = first.text("systemctl show -P MainPID pgbouncer")
     assert not set_up(first, "pgbouncer setup")["changed"]
     assert first.text("systemctl show -P MainPID pgbouncer") == process
+
+    with contextlib.closing(connect(uri, password=password)) as session:  # it must not hold up the stop
+        session.cursor().execute("select 1")
+        first.run("systemctl stop pgbouncer")
+        assert first.text("systemctl show -P Result pgbouncer") == "success"
+    first.run("systemctl start pgbouncer")
 
     set_up(second, f"join --stop-existing {new_token(first)}")
     assert served_by(uri, password, host=second.address) == first.address

@@ -61,7 +61,8 @@ def every_host_gets_a_pooler(cluster, leader, writers):
     leader.sql("create role app login password 'secret'")
     for node, port in zip(cluster.nodes, free_ports(3)):
         node.pooler_port = port
-        made = cluster.cli("pgbouncer", "setup", "--format=json", "--pgbouncer-port", port, node=node)
+        made = cluster.cli("pgbouncer", "setup", "--format=json", "--pgbouncer-port", port,
+                           "--pool-mode=transaction", node=node)
         assert json.loads(made.stdout)["pgbouncer_ini"] == f"{node.directory}/pgbouncer.ini"
         node.start_pooler()
     wait_routed(cluster, leader)

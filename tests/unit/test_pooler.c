@@ -112,6 +112,24 @@ static void idle_only_inspects(void **state)
     STEP(r, STEP_WRITE_INCLUDE, OK);
 }
 
+static void the_move_waits_for_pause_only_in_transaction_pooling(void **state)
+{
+    (void)state;
+    for (int by_session = 0; by_session <= 1; by_session++) {
+        struct rig r = preparing(false);
+
+        STEP(r, STEP_COUNT_LOGINS, .by_session = by_session);
+        assert_false(pooler_ready(&r.p, 7));
+        assert_int_equal(pooler_advance(&r.p, &r.in), STEP_PAUSE);
+        assert_int_equal(pooler_ready(&r.p, 7), by_session);
+        assert_false(pooler_ready(&r.p, 8));
+        pooler_finish(&r.p, &(struct pooler_result){OK}, r.in.now_ms);
+        assert_true(pooler_ready(&r.p, 7));
+        request(&r, 0);
+        expect_resume(&r);
+    }
+}
+
 static void repoints_before_it_resumes(void **state)
 {
     struct rig r = paused();
@@ -603,6 +621,30 @@ static void admits_no_client_that_the_primary_refuses(void **state)
     assert_rule("hostssl all u ::1/128 md5 clientcert=verify-ca", false, "hostssl all 'u' ::1/128 reject\n");
 }
 
+/* `expected` follows the reset in the settings. */
+static void assert_pooling(const char *mode, const char *dynamic_text, const char *expected)
+{
+    static const char reset[] = "\nserver_reset_query = DISCARD ALL\nserver_reset_query_always = 1\n";
+    char include[] = "/d/databases.ini";
+    struct config config = {.pgbouncer = {.include_file = include, .pool_mode = (char *)(uintptr_t)mode}};
+    json_auto_t *dynamic = json_loads(dynamic_text, 0, NULL), *hosts = json_array();
+    json_auto_t *files = access_files(&config, dynamic, hosts, false, &(unsigned){0});
+    const char *found = strstr(member_text(files, PGBOUNCER_SETTINGS_FILE), reset);
+
+    assert_non_null(found);
+    assert_string_equal(found + strlen(reset), expected);
+}
+
+static void resets_sessions_in_every_mode(void **state)
+{
+    (void)state;
+    assert_pooling(NULL, "{}", "");
+    assert_pooling("transaction", "{}", "pool_mode = transaction\n");
+    assert_pooling("session", "{}", "pool_mode = session\ndefault_pool_size = 100\nserver_idle_timeout = 2\n");
+    assert_pooling("session", "{\"parameters\": {\"max_connections\": \"300\"}}",
+                   "pool_mode = session\ndefault_pool_size = 300\nserver_idle_timeout = 2\n");
+}
+
 static void replaces_only_a_wildcard_that_it_wrote(void **state)
 {
     struct config config = {.pgbouncer.databases = json_pack("{s:n}", "app")};
@@ -624,6 +666,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(idle_only_inspects),
+        cmocka_unit_test(the_move_waits_for_pause_only_in_transaction_pooling),
         cmocka_unit_test(repoints_before_it_resumes),
         cmocka_unit_test(resumes_even_if_it_cannot_repoint),
         cmocka_unit_test(waits_for_logins_and_witnesses_within_a_deadline),
@@ -645,6 +688,7 @@ int main(void)
         cmocka_unit_test(a_route_that_may_work_stays_open),
         cmocka_unit_test(a_closed_pooler_reopens_without_its_timeouts),
         cmocka_unit_test(admits_no_client_that_the_primary_refuses),
+        cmocka_unit_test(resets_sessions_in_every_mode),
         cmocka_unit_test(replaces_only_a_wildcard_that_it_wrote),
     };
 

@@ -106,7 +106,8 @@ struct config_pgbouncer {
     bool configured;
     char *include_file; /* NULL: there is no local PgBouncer */
     json_t *databases;  /* object or NULL */
-    bool manage_access; /* the agent also writes PgBouncer's settings for logins and TLS */
+    bool manage_access; /* the agent also writes PgBouncer's settings for logins, TLS and pooling */
+    char *pool_mode;    /* "session" or "transaction"; NULL leaves that to pgbouncer.ini */
     char *host;
     int port;
     char *username, *password, *sslmode, *sslrootcert;

@@ -81,6 +81,8 @@ static void judge_member_poolers(struct judgement *j, const struct judge_input *
 
         if (member_count(pooler, "inexact_rule") != 0)
             FINDING_ADD(j, pgbouncer_rule_inexact, name, name, (unsigned)member_count(pooler, "inexact_rule"));
+        if (member_flag(pooler, "shares_state"))
+            FINDING_ADD(j, pgbouncer_shares_state, name, name, address);
         if (member_text(pooler, "error")[0] != 0)
             FINDING_ADD(j, pgbouncer_failing, name, name, address, member_text(pooler, "error"))->grace_ms = grace_ms;
         else if (strcmp(state, "paused_by_operator") == 0)

@@ -5,11 +5,13 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/agent_roles.h"
+#include "pgquorum/config/dynconf.h"
 #include "pgquorum/pgdata/member_rules.h"
 #include "pgquorum/pgdata/pgconf.h"
 
 #include <arpa/inet.h>
 #include <assert.h>
+#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -26,7 +28,8 @@ static const char auth_query[] =
     "WHERE rolname OPERATOR(pg_catalog.=) $1 AND rolcanlogin "
     "AND (rolvaliduntil OPERATOR(pg_catalog.<) pg_catalog.now()) IS NOT TRUE";
 
-enum { TEXT_MAX = 1 << 20 };
+enum { TEXT_MAX = 1 << 20,
+       DEFAULT_MAX_CONNECTIONS = 100 };
 
 static bool is_address(const char *text)
 {
@@ -259,12 +262,30 @@ static void add_settings(struct buf *out, const struct config *config, const jso
     buf_printf(out, "client_tls_ca_file = %s\n", role->sslrootcert != NULL ? role->sslrootcert : cert);
 }
 
+/* In session pooling each client needs a server connection, so one pool may take all that PostgreSQL has. It must then
+ * give the unused ones back soon, since other pools and direct clients need them too. */
+static void add_pooling(struct buf *out, const char *mode, const json_t *dynamic)
+{
+    const json_t *limit = json_object_get(json_object_get(dynamic, "parameters"), "max_connections");
+    int64_t size;
+
+    buf_printf(out, "server_reset_query = " ACCESS_RESET "\nserver_reset_query_always = 1\n");
+    if (mode != NULL)
+        buf_printf(out, "pool_mode = %s\n", mode);
+    if (!same_text(mode, "session"))
+        return;
+    if (!value_parse_int(limit, NULL, &size))
+        size = DEFAULT_MAX_CONNECTIONS;
+    buf_printf(out, "default_pool_size = %" PRId64 "\nserver_idle_timeout = 2\n", size);
+}
+
 json_t *access_files(const struct config *config, const json_t *dynamic, const json_t *hosts, bool cut_off,
                      unsigned *ret_inexact)
 {
     buf_auto settings = {.max = TEXT_MAX}, users = {.max = TEXT_MAX}, rules = {.max = TEXT_MAX};
 
     add_settings(&settings, config, dynamic);
+    add_pooling(&settings, config->pgbouncer.pool_mode, dynamic);
     /* libpq tries the next host after its connect_timeout of 2 s, but not after an error. pgJDBC needs the error. */
     if (cut_off)
         buf_printf(&settings, "query_timeout = 2.5\nclient_idle_timeout = 1\n");

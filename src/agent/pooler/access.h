@@ -1,7 +1,8 @@
 #ifndef PGQUORUM_POOLER_ACCESS_H
 #define PGQUORUM_POOLER_ACCESS_H
 
-/* Pure: the files with which the local PgBouncer admits the same clients as the primary (pgbouncer.manage_access).
+/* Pure: the files with which the local PgBouncer admits the same clients as the primary, and keeps their sessions apart
+ * (pgbouncer.manage_access).
  *
  * PgBouncer reads a role's password from pg_authid at each login. It does so as the agent's superuser: before 1.19 that
  * query runs in the client's database, so a lesser role would need a function in every database. */
@@ -10,6 +11,7 @@
 
 #define ACCESS_USERS "pgbouncer-users.txt"
 #define ACCESS_RULES "pgbouncer-hba.conf"
+#define ACCESS_RESET "DISCARD ALL" /* runs on a server connection before another client gets it */
 
 /* Texts by file name, for the directory of the include file. `dynamic` is the cluster's `postgresql` section, and
  * `hosts` the result of member_rules_hosts(). With `cut_off`, PgBouncer disconnects its clients. A new reference; NULL

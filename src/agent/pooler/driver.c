@@ -307,6 +307,7 @@ static void got_databases(struct driver *d, const PGresult *rows)
 
     json_replace(&d->databases, json_object());
     d->held_databases = 0;
+    d->database_by_transaction = false;
     for (int row = 0; row < PQntuples(rows); row++) {
         bool is_paused = has_value(rows, row, "paused", "1");
 
@@ -315,6 +316,8 @@ static void got_databases(struct driver *d, const PGresult *rows)
             continue;
         json_object_set_new(d->databases, console_value(rows, row, "name"), json_boolean(is_paused));
         d->held_databases += is_paused || has_value(rows, row, "disabled", "1");
+        if (!has_value(rows, row, "pool_mode", "") && !has_value(rows, row, "pool_mode", "session"))
+            d->database_by_transaction = true;
     }
     if (d->written.text != NULL && !d->retired)
         judge_include(d, rows);
@@ -350,22 +353,6 @@ static void inspect_databases(struct driver *d)
         send_command(d, "RECONNECT " WILDCARD_PROBE, asked_wildcard);
 }
 
-/* Rules of the operator's own may reject the agent on purpose. */
-static void got_config(struct driver *d, const PGresult *rows)
-{
-    for (int row = 0; row < PQntuples(rows); row++) {
-        const char *file = strrchr(console_value(rows, row, "value"), '/');
-
-        if (has_value(rows, row, "key", "auth_hba_file") && same_text(file, "/" ACCESS_RULES)) {
-            log_warning(d->context->log, "PgBouncer at %s admits no trial login, and may have failed to read its "
-                                         "rules: reloading it",
-                        d->address);
-            d->result.doubted = true;
-        }
-    }
-    inspect_databases(d);
-}
-
 /* A PgBouncer that cannot open its rules in a reload goes on without any, reports success, and rejects every login.
  * Only the trial's login shows that. If reloads do not help, they become rarer. */
 static bool rules_in_doubt(struct driver *d)
@@ -384,11 +371,45 @@ static bool rules_in_doubt(struct driver *d)
     return true;
 }
 
+/* A value of SHOW CONFIG; "" if absent. */
+static const char *setting(const PGresult *rows, const char *key)
+{
+    for (int row = 0; row < PQntuples(rows); row++) {
+        if (has_value(rows, row, "key", key))
+            return console_value(rows, row, "value");
+    }
+    return "";
+}
+
+/* pgbouncer.ini can override the agent's settings. Without server_reset_query_always, only session pooling resets. */
+static bool resets_sessions(const struct driver *d, const PGresult *config)
+{
+    bool by_session = same_text(setting(config, "pool_mode"), "session") && !d->database_by_transaction;
+
+    return strcasestr(setting(config, "server_reset_query"), ACCESS_RESET) != NULL &&
+           (by_session || !same_text(setting(config, "server_reset_query_always"), "0"));
+}
+
+static void got_config(struct driver *d, const PGresult *rows)
+{
+    /* Rules of the operator's own may reject the agent on purpose. */
+    bool has_our_rules = same_text(strrchr(setting(rows, "auth_hba_file"), '/'), "/" ACCESS_RULES);
+
+    d->shares_state = !resets_sessions(d, rows);
+    if (d->written.access != NULL && has_our_rules && rules_in_doubt(d)) {
+        log_warning(d->context->log, "PgBouncer at %s admits no trial login, and may have failed to read its rules: "
+                                     "reloading it",
+                    d->address);
+        d->result.doubted = true;
+    }
+    inspect_databases(d);
+}
+
 static void inspect(struct driver *d)
 {
     bool idle = d->machine.state == POOLER_ACTIVE && d->machine.request == 0 && d->machine.route == ROUTE_LOADED;
 
-    if (idle && d->written.access != NULL && !d->retired && rules_in_doubt(d))
+    if (idle && !d->machine.remote && !d->retired)
         send_query(d, "SHOW CONFIG", got_config);
     else
         inspect_databases(d);
@@ -410,8 +431,16 @@ static void reloaded(struct driver *d, int err)
 
 static void got_pools(struct driver *d, const PGresult *rows)
 {
-    for (int row = 0; row < PQntuples(rows); row++)
+    unsigned pools = 0, session_pools = 0;
+
+    for (int row = 0; row < PQntuples(rows); row++) {
+        if (has_value(rows, row, "database", "pgbouncer")) /* the admin console */
+            continue;
         d->result.count += !has_value(rows, row, "sv_login", "0");
+        pools++;
+        session_pools += has_value(rows, row, "pool_mode", "session");
+    }
+    d->result.by_session = pools > 0 && session_pools == pools;
     succeed(d);
 }
 
@@ -423,7 +452,8 @@ static void paused(struct driver *d, int err)
     } else if (already_paused(d, err)) {
         finish(d, OUTCOME_ALREADY_PAUSED);
     } else if (err == ERR_TIMEOUT) {
-        log_warning(d->context->log, "PgBouncer at %s did not drain within pgbouncer.drain_timeout", d->address);
+        if (!d->machine.by_session)
+            log_warning(d->context->log, "PgBouncer at %s did not drain within pgbouncer.drain_timeout", d->address);
         finish(d, OUTCOME_TIMEOUT);
     } else {
         fail(d, err);

@@ -53,10 +53,13 @@ struct driver {
     unsigned waiting_s;      /* the longest that a client of theirs has waited for a server connection */
     uint64_t astray_ms;      /* since when a database leads to a standby, 0 none does */
     bool has_answered;       /* its console has, at some time */
+    bool shares_state;       /* a client can get what another has left in a server connection */
     bool wildcard_known;     /* since the last reload, an inspection has shown where `*` leads */
     bool wildcard_asked;     /* the running inspection has made a database from `*` */
     bool thorough;           /* the running inspection may leave a line in PgBouncer's log, ... */
     uint64_t thorough_ms;    /* ... and the next one that may */
+    /* One of the cluster's databases has a pool_mode of its own, other than session. */
+    bool database_by_transaction;
     /* When it was last suspected of having no rules, and how long it is not suspected again; 0 if it admits logins. */
     uint64_t rules_doubted_ms, rules_pause_ms;
     char problems[PROBLEMS][REASON_LEN];

@@ -255,6 +255,7 @@ static void finish_console(struct pooler *p, const struct pooler_result *r, uint
         break;
     case STEP_COUNT_LOGINS:
         p->quiet = r->count == 0;
+        p->by_session = r->by_session;
         p->logins_ms = now_ms + LOGINS_EVERY_MS;
         break;
     case STEP_PAUSE:
@@ -323,7 +324,9 @@ uint64_t pooler_due_ms(const struct pooler *p, uint64_t now_ms)
 
 bool pooler_ready(const struct pooler *p, uint64_t request)
 {
-    return p->hung || (p->request == request && (p->state == POOLER_PAUSED || p->excused));
+    bool holds_clients = p->state == POOLER_PAUSED || (p->state == POOLER_PAUSING && p->by_session);
+
+    return p->hung || (p->request == request && (holds_clients || p->excused));
 }
 
 bool pooler_settled(const struct pooler *p)

@@ -15,6 +15,9 @@
  * HELD is an operator's pause, which is never resumed. WATCHING, entered from ACTIVE or HELD, stands in for another
  * agent that pauses a remote pooler. In every state a local pooler is pointed at the primary before anything else.
  *
+ * In session pooling PAUSE holds only new clients, and ends when the others have left. So the move does not wait for
+ * it: the primary drains those clients like direct ones, and its stop ends the PAUSE.
+ *
  * Invariant: PAUSE and KILL, which pauses a database, are sent only while a record of them exists, and the record is
  * erased only when the pooler has been resumed or the pause is known not to be pgquorum's. */
 
@@ -92,6 +95,7 @@ struct pooler {
     uint64_t request, takeover;
     bool probing;      /* the running STEP_INSPECT has to find out whether the pooler is paused */
     bool quiet;        /* PREPARING: no server login was in progress a moment ago */
+    bool by_session;   /* all its pools were in session mode then */
     bool excused;      /* the move does not wait for this pooler */
     bool hung;         /* the last console step timed out */
     uint64_t until_ms; /* of PREPARING's and WATCHING's wait; 0 not begun */
@@ -124,6 +128,7 @@ struct pooler_result {
     bool outdated;             /* STEP_INSPECT: the written include file is not in effect */
     bool doubted;              /* STEP_INSPECT: the access rules may not be in effect */
     bool elsewhere;            /* STEP_INSPECT: the one in effect names another server */
+    bool by_session;           /* STEP_COUNT_LOGINS: it has pools, and all are in session mode */
     unsigned count;            /* STEP_COUNT_LOGINS, STEP_FIND_STALE */
 };
 

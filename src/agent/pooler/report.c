@@ -45,6 +45,9 @@ char *report_text(uint64_t request, uint64_t ready, struct driver *const *driver
             json_add(json_array_get(poolers, i), "waiting_seconds", json_integer(d->waiting_s));
         if (!d->machine.remote && d->context->inexact_rule != 0)
             json_add(json_array_get(poolers, i), "inexact_rule", json_integer(d->context->inexact_rule));
+        if (!d->machine.remote)
+            json_add_text(json_array_get(poolers, i), "pool_mode", d->context->config->pgbouncer.pool_mode);
+        json_add_true(json_array_get(poolers, i), "shares_state", d->shares_state);
     }
     report = json_pack("{s:I, s:I, s:o}", "request", (json_int_t)request, "ready", (json_int_t)ready, "poolers",
                        poolers);

@@ -5,7 +5,8 @@
  *
  *   request   the lock holder asks for a pause (move.h)
  *   ready     the request for which this member's local pooler is paused, or is not to be waited for
- *   poolers   address, remote, state, error, held_databases, waiting_seconds and inexact_rule of each, as in the API */
+ *   poolers   address, remote, state, error, held_databases, waiting_seconds, inexact_rule, pool_mode and shares_state
+ *             of each, as in the API */
 
 #include "driver.h"
 #include "pgquorum/raft/dcs.h"

@@ -34,8 +34,11 @@ static void write_command(const struct cli *cli, const char *scope, const struct
     }
     if (s->encrypted)
         add_option(out, "--passphrase-file", PASSPHRASE_FILE);
-    if (cli->config != NULL && cli->config->pgbouncer.manage_access)
+    if (cli->config != NULL && cli->config->pgbouncer.manage_access) {
         buf_shell_word(out, "--pgbouncer");
+        if (!same_text(cli->config->pgbouncer.pool_mode, "session"))
+            add_option(out, "--pool-mode", "transaction");
+    }
     buf_shell_word(out, "--original-gone");
 }
 

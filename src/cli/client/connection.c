@@ -80,6 +80,17 @@ int pooler_port(const json_t *member)
     return 0;
 }
 
+bool cluster_pools_by_transaction(const struct cluster *c)
+{
+    EACH_ITEM(cluster_members(c), member) {
+        EACH_ITEM(json_object_get(member, "pgbouncer"), pooler) {
+            if (!member_flag(pooler, "remote") && !member_is(pooler, "pool_mode", "session"))
+                return true;
+        }
+    }
+    return false;
+}
+
 bool member_is_read_replica(const json_t *member)
 {
     return member_tag(member, "nofailover") && member_tag(member, "nosync");
@@ -332,7 +343,7 @@ static void write_postgres_js(struct buf *out, const struct cluster *c, const st
         buf_printf(out, "&prepare=false");
 }
 
-/* pgJDBC's keepalives use the kernel's intervals. PgBouncer before 1.21 loses statements that are prepared by name. */
+/* pgJDBC's keepalives use the kernel's intervals. PgBouncer before 1.22 loses statements that are prepared by name. */
 static void write_jdbc(struct buf *out, const struct cluster *c, const struct connection *how, const json_t *servers,
                        const char *dbname)
 {

@@ -42,6 +42,8 @@ size_t cluster_vips_nr(const struct cluster *c);
 bool cluster_uses_tls(const struct cli *cli, const struct cluster *c);
 /* 0 if the member has no PgBouncer of its own. */
 int pooler_port(const json_t *member);
+/* Whether a member has a PgBouncer of its own that is not set up for session pooling. */
+bool cluster_pools_by_transaction(const struct cluster *c);
 /* The route for a driver that is not given a list of hosts by default. */
 enum connection_route connection_usual_route(const struct cluster *c);
 /* Appends the route's addresses as HOST:PORT,..., which are those of its connection string. There may be none. */

@@ -318,8 +318,10 @@ json_t *defaults_description(struct setup *s, const char *replicator)
     json_add(section_at(config, "bootstrap.dcs"), MODE_KEY, chosen_mode(s));
     if (vip != NULL)
         json_object_set_new(section_at(config, "vip"), "address", json_string(vip));
-    if (cli_flag(s->cli, "pgbouncer"))
-        json_object_set_new(section_at(config, "pgbouncer"), "manage_access", json_true());
+    if (cli_flag(s->cli, "pgbouncer")) {
+        json_object_set_new(config, "pgbouncer",
+                            json_pack("{s:b, s:s}", "manage_access", true, "pool_mode", "session"));
+    }
     return description;
 }
 

@@ -246,6 +246,8 @@ static int run(struct setup *s, json_t *secret)
     if (rv == 0)
         rv = check_backup_flags(s);
     if (rv == 0)
+        rv = pgbouncer_check_mode(s);
+    if (rv == 0)
         rv = setup_check_names(s, defaults_scope(s));
     if (rv == 0)
         rv = application_check_name(s);
@@ -255,6 +257,8 @@ static int run(struct setup *s, json_t *secret)
         return rv;
     if (adopted[0] != '\0' && (cli_flag(s->cli, "data-dir") || cli_flag(s->cli, "locale")))
         return setup_fail(s, SETUP_USAGE, "--data-dir and --locale are for a new database, not for --adopt");
+    if (cli_flag(s->cli, "pool-mode") && !cli_flag(s->cli, "pgbouncer"))
+        return setup_fail(s, SETUP_USAGE, "--pool-mode needs --pgbouncer");
     if (s->resumed && !s->founder) {
         rv = setup_already_configured(s);
     } else if (s->resumed && s->witness) {

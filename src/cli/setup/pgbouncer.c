@@ -1,6 +1,6 @@
-/* Installs, configures and starts a PgBouncer on this host, whose routes, logins and TLS the agent then manages. A node
- * with the default configuration file uses the package's service and /etc/pgbouncer. Any other node keeps
- * PgBouncer's files beside its own. */
+/* Installs, configures and starts a PgBouncer on this host, whose routes, logins, TLS and pooling the agent then
+ * manages. A node with the default configuration file uses the package's service and /etc/pgbouncer. Any other node
+ * keeps PgBouncer's files beside its own. */
 
 #include "account.h"
 #include "init.h"
@@ -68,6 +68,11 @@ static bool is_pristine(const struct setup *s, const char *path)
     return has_listed_checksum(s, path, dpkg, "md5sum") || has_listed_checksum(s, path, rpm, "sha256sum");
 }
 
+static bool includes_settings(const char *ini)
+{
+    return strstr(ini, "/" PGBOUNCER_SETTINGS_FILE) != NULL;
+}
+
 /* Sets *ret_ours if pgbouncer.ini already includes the agent's settings. Any other file would be replaced, so this
  * fails if the operator has edited it. */
 static int inspect_ini(struct setup *s, bool *ret_ours)
@@ -76,13 +81,47 @@ static int inspect_ini(struct setup *s, bool *ret_ours)
     buf_auto text = {0};
     bool absent = !file_load_as_account(s, ini_path(s, path), &text) && errno == ENOENT;
 
-    *ret_ours = strstr(buf_cstr(&text), "/" PGBOUNCER_SETTINGS_FILE) != NULL;
+    *ret_ours = includes_settings(buf_cstr(&text));
     if (absent || *ret_ours || is_pristine(s, path))
         return 0;
     return setup_fail(s, SETUP_UNDECIDED,
                       "%s has been edited, so it was left as it is. Move it away and repeat the command, then add your "
                       "settings to the new file",
                       path);
+}
+
+/* The mode that an existing pgbouncer.ini of ours sets itself, as each of 0.9.0 does; NULL none. */
+static const char *mode_of_ini(const struct setup *s)
+{
+    char path[PATH_MAX];
+    buf_auto text = {0};
+
+    if (!file_load_as_account(s, ini_path(s, path), &text) || !includes_settings(buf_cstr(&text)))
+        return NULL;
+    if (strstr(buf_cstr(&text), "\npool_mode = transaction") != NULL)
+        return "transaction";
+    return strstr(buf_cstr(&text), "\npool_mode = session") != NULL ? "session" : NULL;
+}
+
+int pgbouncer_check_mode(struct setup *s)
+{
+    const char *given = cli_text(s->cli, "pool-mode"), *kept;
+    char path[PATH_MAX];
+
+    if (given == NULL)
+        return 0;
+    if (!same_text(given, "session") && !same_text(given, "transaction"))
+        return setup_fail(s, SETUP_USAGE, "--pool-mode: expected session or transaction, not '%s'", given);
+    kept = mode_of_ini(s);
+    if (kept != NULL && !same_text(given, kept)) {
+        return setup_fail(s, SETUP_FAILED,
+                          "%s sets %s pooling, and was left as it is. Repeat the command without --pool-mode, or see "
+                          "docs/pgbouncer.md#change-the-mode",
+                          ini_path(s, path), kept);
+    }
+    if (kept == NULL && s->resumed && s->cli->config->pgbouncer.manage_access)
+        return setup_check_flag(s, "pool-mode", given, s->cli->config->pgbouncer.pool_mode);
+    return 0;
 }
 
 static int install(struct setup *s)
@@ -131,6 +170,13 @@ int pgbouncer_check(struct setup *s)
 
 void pgbouncer_describe(const struct setup *s, json_t *section)
 {
+    const char *mode = cli_flag(s->cli, "pool-mode") ? cli_text(s->cli, "pool-mode") : mode_of_ini(s);
+
+    /* A member that names no mode was set up by 0.9.0, which always chose transaction pooling. */
+    if (mode == NULL && json_given(section, "pool_mode") == NULL)
+        mode = "transaction";
+    if (mode != NULL)
+        json_object_set_new(section, "pool_mode", json_string(mode));
     json_object_update_new(section, json_pack("{s:o, s:b, s:s, s:i}", "include_file",
                                               json_sprintf("%s/pgbouncer-databases.ini",
                                                            uses_service(s) ? STATE_DIR : s->directory),
@@ -138,13 +184,13 @@ void pgbouncer_describe(const struct setup *s, json_t *section)
                                               s->pgbouncer_port));
 }
 
-/* Whether the installed PgBouncer can keep each client's prepared statements apart, as it can from 1.21. */
+/* Whether the installed PgBouncer prepares a client's statements again after the reset, as it does from 1.22. */
 static bool tracks_statements(const struct setup *s)
 {
     buf_auto version = {0};
 
     return setup_run(s, &(struct setup_command){.argv = (const char *[]){"pgbouncer", "--version", NULL}}, &version) &&
-           starts_with(buf_cstr(&version), "PgBouncer ") && strverscmp(buf_cstr(&version), "PgBouncer 1.21") >= 0;
+           starts_with(buf_cstr(&version), "PgBouncer ") && strverscmp(buf_cstr(&version), "PgBouncer 1.22") >= 0;
 }
 
 static const char *paragraph_end(const char *at, const char *end)
@@ -152,7 +198,8 @@ static const char *paragraph_end(const char *at, const char *end)
     return (const char *)memmem(at, (size_t)(end - at), "\n\n", 2) + 1;
 }
 
-/* The sample, with the agent's settings in place of the paragraph about logins, and for the installed version. */
+/* The sample, with the agent's settings in place of the paragraphs about logins and pooling, and for the installed
+ * version. */
 static void render_ini(const struct setup *s, struct buf *out)
 {
     const struct config_pgbouncer *config = &s->cli->config->pgbouncer;
@@ -167,14 +214,15 @@ static void render_ini(const struct setup *s, struct buf *out)
         } else if (starts_with(at, "unix_socket_dir ")) {
             buf_printf(out, "unix_socket_dir = %s\n", config->host);
         } else if (starts_with(at, "; Logins")) {
-            buf_printf(out, "; Logins and TLS, kept current by the agent. Settings below this line override them.\n"
+            buf_printf(out, "; Logins, TLS, the pool's mode and size, and the reset between two clients, kept current\n"
+                            "; by the agent. Settings below this line override them.\n"
                             "%%include %.*s/" PGBOUNCER_SETTINGS_FILE "\n",
                        (int)(strrchr(path, '/') - path), path);
             next = paragraph_end(at, end);
-        } else if (starts_with(at, "; Before 1.21") && tracks_statements(s)) {
-            buf_printf(out, "; With 0, the default before 1.24, a client could execute another's prepared statement.\n"
-                            "max_prepared_statements = 200\n");
-            next = paragraph_end(at, end);
+        } else if (starts_with(at, "; Pooling")) {
+            next = paragraph_end(at, end) + 1;
+        } else if (starts_with(at, ";max_prepared_statements ") && tracks_statements(s)) {
+            buf_append(out, at + 1, (size_t)(next - at) - 1);
         } else {
             buf_append(out, at, (size_t)(next - at));
         }
@@ -184,9 +232,17 @@ static void render_ini(const struct setup *s, struct buf *out)
 static int write_ini(struct setup *s, const char *path)
 {
     char original[PATH_MAX + sizeof(BACKUP_SUFFIX)];
+    const char *mode = s->cli->config->pgbouncer.pool_mode;
     buf_auto text = {.max = 1 << 16};
     int error = 0;
 
+    /* Later hosts would take the missing key for transaction pooling, and this one would get PgBouncer's default. */
+    if (mode == NULL) {
+        return setup_fail(s, SETUP_UNDECIDED,
+                          "%s does not say how PgBouncer is to pool. Add `pool_mode: session` or `pool_mode: "
+                          "transaction` to its section `pgbouncer`, and run `pgquorum pgbouncer setup`",
+                          s->file);
+    }
     snprintf(original, sizeof(original), "%s" BACKUP_SUFFIX, path);
     if (access(path, F_OK) == 0 && access(original, F_OK) != 0)
         error = file_commit(s, path, original);
@@ -196,8 +252,23 @@ static int write_ini(struct setup *s, const char *path)
     if (error != 0)
         return write_outcome(s, path, error);
     s->changed = true;
-    setup_say(s, "Wrote %s, which is yours to edit.", path);
+    setup_say(s, "Wrote %s, which is yours to edit. PgBouncer uses %s pooling.", path, mode);
     return 0;
+}
+
+/* The unit stops PgBouncer with SIGINT, which waits until no client has a server connection. In session pooling that
+ * never happens, so the stop first has it end each session between two transactions. */
+static int write_stop_command(struct setup *s, const struct setup *root)
+{
+    static const char path[] = DROP_IN_DIR "/pgquorum-stop.conf";
+    const struct config_pgbouncer *config = &s->cli->config->pgbouncer;
+    buf_auto text = {0};
+
+    buf_printf(&text,
+               "[Service]\nExecStop=-psql -Xqw -h \"%s\" -p %d -U pgbouncer -c \"SET server_fast_close = 1\" "
+               "-c RECONNECT pgbouncer\nTimeoutStopSec=10\n",
+               config->host, config->port);
+    return write_outcome(s, path, file_store(root, path, buf_cstr(&text), 0644));
 }
 
 /* Debian's unit neither restarts PgBouncer nor allows it enough files for max_client_conn. That of an RPM runs it as a
@@ -213,6 +284,8 @@ static int start_service(struct setup *s)
     if (rv == 0 && access(path, F_OK) != 0 && write_outcome(s, path, file_store(&root, path, text, 0644)) != 0)
         return SETUP_FAILED;
     s->changed = true;
+    if (rv == 0 && same_text(s->cli->config->pgbouncer.pool_mode, "session"))
+        rv = write_stop_command(s, &root);
     if (rv == 0)
         rv = systemctl(s, "daemon-reload", NULL, NULL);
     if (rv == 0)

@@ -4,6 +4,7 @@
 #include "account.h"
 #include "init.h"
 
+#include "cli/client/connection.h"
 #include "cli/client/old_release.h"
 #include "cli/internal.h"
 #include "cli/setup/private.h"
@@ -19,7 +20,9 @@
 /* The file keeps its text, comments included, and gets one more section. */
 static int append_section(struct setup *s)
 {
-    json_auto_t *document = json_object();
+    cluster_auto cluster = {.document = setup_get(s, "/cluster")};
+    const char *mode = cluster_pools_by_transaction(&cluster) ? "transaction" : "session";
+    json_auto_t *document = json_pack("{s:{s:s}}", "pgbouncer", "pool_mode", mode);
     char draft[PATH_MAX];
     buf_auto text = {0};
     struct stat st = {0};
@@ -29,8 +32,8 @@ static int append_section(struct setup *s)
     if (!file_load_as_account(s, s->file, &text) || lstat(s->file, &st) != 0 || !S_ISREG(st.st_mode) ||
         st.st_uid != s->uid) {
         rv = setup_fail(s, SETUP_FAILED,
-                        "%s is not a regular file of the user %s, so add a section `pgbouncer` with `include_file` and "
-                        "`manage_access: true` yourself, and repeat the command",
+                        "%s is not a regular file of the user %s, so add a section `pgbouncer` with `include_file`, "
+                        "`pool_mode` and `manage_access: true` yourself, and repeat the command",
                         s->file, s->user);
     }
     pgbouncer_describe(s, section_at(document, "pgbouncer"));
@@ -65,7 +68,7 @@ static int run(struct setup *s)
     const struct config_pgbouncer *section;
     json_auto_t *node = NULL;
     char errmsg[ERRMSG_LEN];
-    int rv = 0;
+    int rv;
 
     if (s->cli->args.texts_nr != 1 || !same_text(s->cli->args.texts[0], "setup"))
         return setup_fail(s, SETUP_USAGE, "expected `pgquorum pgbouncer setup`");
@@ -82,11 +85,12 @@ static int run(struct setup *s)
     section = &s->cli->config->pgbouncer;
     if (section->configured && !section->manage_access) {
         return setup_fail(s, SETUP_UNDECIDED,
-                          "%s has a section `pgbouncer`, which was left as it is. Remove it, or add `include_file` and "
-                          "`manage_access: true` to it, and repeat the command",
+                          "%s has a section `pgbouncer`, which was left as it is. Remove it, or add `include_file`, "
+                          "`pool_mode` and `manage_access: true` to it, and repeat the command",
                           s->file);
     }
-    if (!section->configured) {
+    rv = pgbouncer_check_mode(s);
+    if (rv == 0 && !section->configured) {
         rv = pgbouncer_check(s);
         if (rv == 0)
             rv = setup_lock_directory(s);

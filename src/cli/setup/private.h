@@ -156,7 +156,10 @@ void application_show_one(struct setup *s, const char *name, const char *role);
 
 /* Installs the package if it is missing, and refuses an edited pgbouncer.ini or a port that is in use. */
 int pgbouncer_check(struct setup *s);
-/* Adds this host's paths and port to the `pgbouncer` section of a new configuration. */
+/* Refuses a --pool-mode that is unknown, or that differs from what this host is set up with. */
+int pgbouncer_check_mode(struct setup *s);
+/* Adds this host's paths and port to the `pgbouncer` section of a new configuration. Its pool_mode gives way to
+ * --pool-mode and to an existing pgbouncer.ini. */
 void pgbouncer_describe(const struct setup *s, json_t *section);
 /* Once the cluster runs: writes pgbouncer.ini, starts PgBouncer and tries a login. Does nothing unless the
  * configuration has pgbouncer.manage_access. */

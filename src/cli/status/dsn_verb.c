@@ -100,8 +100,10 @@ static void say_cost(const struct cli *cli, const struct connection *how)
 }
 
 /* What the application must set itself, because no string can. */
-static void say_settings(const struct cli *cli, const struct connection *how, size_t addresses_nr)
+static void say_settings(const struct cli *cli, const struct cluster *c, const struct connection *how,
+                         size_t addresses_nr)
 {
+    bool by_transaction = how->route == VIA_PGBOUNCER && cluster_pools_by_transaction(c);
     bool may_prepare = connection_is_for_libpq(how) || how->driver == FOR_ASYNCPG || how->driver == FOR_ANY;
 
     if (how->verifies)
@@ -110,10 +112,10 @@ static void say_settings(const struct cli *cli, const struct connection *how, si
         say_note(cli, "Start Node.js with NODE_EXTRA_CA_CERTS=ca.crt.");
     if (how->route == VIA_PGBOUNCER && how->driver == FOR_GO)
         say_note(cli, "This is for lib/pq, and pgx refuses it. For pgx, use -f pgx.");
-    if (how->route == VIA_PGBOUNCER && how->driver == FOR_ANY)
-        say_note(cli, "Do not give this to Go's lib/pq, which would get other sessions' answers. Use -f go.");
-    if (how->route == VIA_PGBOUNCER && may_prepare)
-        say_note(cli, "Before PgBouncer 1.21, turn off the driver's prepared statements; see "
+    if (by_transaction && how->driver == FOR_ANY)
+        say_note(cli, "Do not give this to Go's lib/pq, which needs an option for transaction pooling. Use -f go.");
+    if (by_transaction && may_prepare)
+        say_note(cli, "Before PgBouncer 1.22, turn off the driver's prepared statements; see "
                       "docs/reference/drivers.md#lists-of-hosts-and-pgbouncer");
     if (how->driver == FOR_JDBC && (how->route != VIA_VIP || addresses_nr > 1))
         say_note(cli, "With HikariCP, set validationTimeout=250, or each idle connection to a lost host costs 10 s.");
@@ -153,7 +155,7 @@ static int print_connection(const struct cli *cli, const struct cluster *c, stru
         say_cost(cli, how);
     else
         say_limits(cli, how, addresses_nr);
-    say_settings(cli, how, addresses_nr);
+    say_settings(cli, c, how, addresses_nr);
     return 0;
 }
 

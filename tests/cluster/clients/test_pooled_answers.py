@@ -1,5 +1,5 @@
 """Concurrent sessions of every driver ask for sums through each PgBouncer, with the string that `pgquorum dsn` prints.
-PgBouncer gives each transaction any server connection, where another session may have prepared another statement."""
+Transaction pooling gives each transaction any server connection, in which other sessions have prepared statements."""
 
 import contextlib
 import os
@@ -23,22 +23,22 @@ pytestmark = pytest.mark.skipif(not (HAS_JDBC and NODE_MODULES),
                                 reason="needs PGQUORUM_TEST_DRIVERS, PGQUORUM_TEST_NODE_MODULES and pgJDBC")
 
 ADDENDS, SUMS = ("+1000000", "+2000000", "+3000000", "+4000000"), 100
-# What the manual asks for before PgBouncer 1.21, since no string can say it.
+# What the manual asks for before PgBouncer 1.22, since no string can say it.
 UNPREPARED = {"psycopg 3": "prepare_threshold=None", "asyncpg": "statement_cache_size=0",
               "Debian's asyncpg": "statement_cache_size=0"}
 needs_debian13 = pytest.mark.skipif(not DEBIAN_13, reason="needs PGQUORUM_TEST_PGBOUNCER13")
 
 
 def pooled_cluster(make_cluster, program):
-    cluster = init_cluster(make_cluster, size=1, options=["--pgbouncer", "--database", "app"],
-                           host_type=LoopbackPooledHost)
+    cluster = init_cluster(make_cluster, size=1, host_type=LoopbackPooledHost,
+                           options=["--pgbouncer", "--pool-mode=transaction", "--database", "app"])
     cluster.password = Path(cluster.created["password_file"]).read_text().strip()
     cluster.nodes[0].start_pooler(program)
     return cluster
 
 
-def is_before_1_21(program):
-    return int(re.match(r"PgBouncer 1\.(\d+)", run([program, "--version"]).stdout)[1]) < 21
+def is_before_1_22(program):
+    return int(re.match(r"PgBouncer 1\.(\d+)", run([program, "--version"]).stdout)[1]) < 22
 
 
 def outcomes(cluster, client):
@@ -86,7 +86,7 @@ def check_every_driver(cluster, program):
     for driver in WRITER_OF:
         with step(driver):
             client = Client(driver, "--via=pgbouncer")
-            if driver in UNPREPARED and is_before_1_21(program):
+            if driver in UNPREPARED and is_before_1_22(program):
                 assert_only_errors(outcomes(cluster, client), "prepared statement .* does not exist")
                 client.arguments = [UNPREPARED[driver]]
             counted = outcomes(cluster, client)

@@ -82,7 +82,7 @@ def test_psql_through_pgbouncer_as_security_md_says(make_cluster):
 
 
 def test_every_host_serves_through_a_switchover_and_a_rotation(make_cluster):
-    cluster = created(make_cluster, ("n1", "n2", "n3"), "--pgbouncer")
+    cluster = created(make_cluster, ("n1", "n2", "n3"), "--pgbouncer", "--pool-mode=transaction")
     for host in cluster.nodes:
         host.start_pooler()
     first = cluster.settle()

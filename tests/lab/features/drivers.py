@@ -107,9 +107,10 @@ class ApplicationHost(CabledHost, PooledHost):
 
 @contextlib.contextmanager
 def application_cluster(pgbouncer=True, with_vip=True, bin_dir=None, **more):
-    """Three hosts with `init`'s defaults, a virtual IP, PgBouncer and the database `app`."""
+    """Three hosts with `init`'s defaults, a virtual IP, PgBouncer with transaction pooling and the database `app`."""
     with VipCluster(size=0, **more) as cluster:
-        options = [*["--vip", cluster.vip] * with_vip, "--database", "app", *["--pgbouncer"] * pgbouncer]
+        options = [*["--vip", cluster.vip] * with_vip, "--database", "app",
+                   *["--pgbouncer", "--pool-mode=transaction"] * pgbouncer]
         init_cluster(lambda **_: cluster, options=options, host_type=ApplicationHost, bin_dir=bin_dir)
         for host in cluster.nodes if pgbouncer else ():
             host.start_pooler()

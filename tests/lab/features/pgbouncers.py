@@ -1,4 +1,5 @@
-"""Real PgBouncer processes beside a cluster, configured by conf/pgbouncer-managed.ini, and pgbench through them."""
+"""Real PgBouncer processes beside a cluster, configured by conf/pgbouncer-managed.ini for transaction pooling, and
+pgbench through them."""
 
 import contextlib
 import os
@@ -34,6 +35,7 @@ class PgBouncer:
         text = pathlib.Path(ROOT, "conf", "pgbouncer-managed.ini").read_text()
         for old, new in (
             ("/var/lib/pgquorum/pgbouncer-databases.ini", self.include),
+            ("pool_mode = session\ndefault_pool_size = 100\nserver_idle_timeout = 2\n", "pool_mode = transaction\n"),
             ("listen_addr = *", f"listen_addr = {listen}"),
             ("listen_port = 6432", f"listen_port = {self.port}"),
             ("/var/run/postgresql", self.directory),

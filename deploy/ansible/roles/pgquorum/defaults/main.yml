@@ -23,6 +23,9 @@ pgquorum_vip: ""  # such as 10.0.0.100/24
 pgquorum_pgbouncer: false
 pgquorum_backup: {}  # options of `backup setup`, such as {repository: /mnt/backup, keep: 14d, full_every: 7d}
 
+# Read when a host gets PgBouncer: session or transaction. Empty means as on the other hosts, or session.
+pgquorum_pool_mode: ""
+
 # Read whenever pgquorum_backup has changed. Keep them in Ansible Vault.
 pgquorum_s3_key: ""
 pgquorum_s3_secret: ""

@@ -1,5 +1,7 @@
 - name: Set up PgBouncer
-  ansible.builtin.command: pgquorum pgbouncer setup --format json
+  ansible.builtin.command:
+    argv: "{{ ['pgquorum', 'pgbouncer', 'setup', '--format', 'json']
+              + (['--pool-mode', pgquorum_pool_mode] if pgquorum_pool_mode else []) }}"
   register: pgquorum_pooler
   changed_when: pgquorum_pooler.rc == 0 and (pgquorum_pooler.stdout | from_json).changed
   when: not ansible_check_mode

@@ -236,8 +236,8 @@ static void check_slots(struct migration *m, const struct config *config, PGconn
  * the same settings, as a rule. If `conn` is NULL, only the configuration is judged. */
 static bool check_mode(struct migration *m, const struct config *config, PGconn *conn)
 {
-    result_auto *facts = sql_try(conn, SQL_WORDS("SELECT current_setting('synchronous_standby_names'), "
-                                                 SQL_HAS_REMOTE_APPLY));
+    static const char query[] = "SELECT current_setting('synchronous_standby_names'), " SQL_HAS_REMOTE_APPLY;
+    result_auto *facts = sql_try(conn, SQL_WORDS(query));
     json_auto_t *tags = json_array();
     struct server_replication server = {.standby_tags = tags};
     const char *conflict;

@@ -60,7 +60,8 @@ def test_a_server_with_a_synchronous_standby_and_slots(host):
     first = host.command("init", "--adopt", data, "--stop-existing", "--synchronous-mode", "off",
                          before=("timeout", 20 * PATIENCE))
     host.start(first["start_command"])
-    assert "synchronous_mode=quorum" in host.command("init", "--adopt", data, "--synchronous-mode=quorum")["warnings"][0]
+    repeated = host.command("init", "--adopt", data, "--synchronous-mode=quorum")
+    assert "edit-config -s synchronous_mode=quorum" in repeated["warnings"][0]
     assert host.psql("show synchronous_standby_names") == "standby1"
     assert host.psql("select slot_name from pg_replication_slots") == "standby1"
 

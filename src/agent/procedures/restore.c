@@ -283,6 +283,11 @@ static void begin(struct procedure_call *c, enum transition_action action)
     procedure_go(c, RESTORE_COPY, worker(c));
 }
 
+static bool has_backlog(const struct procedure_member *m)
+{
+    return m->status != NULL && (m->status->archive.kept_files > 0 || m->status->archive.given_up[0] != '\0');
+}
+
 static void plan(struct procedure_call *c)
 {
     const struct state *s = c->view->state;
@@ -295,7 +300,8 @@ static void plan(struct procedure_call *c)
     job.system_id = s->cluster.system_id;
     job.complete = c->restore.complete;
     job.tentative = c->restore.tentative;
-    job.ends_early = c->restore.ends_early;
+    job.ends_early = !c->restore.complete; /* also without a primary, since nobody knows where the WAL ends */
+    job.backlog = ANY_OF(c->view->members, c->view->members_nr, m, has_backlog(m));
     job.primary_lsn = c->restore.primary_lsn;
     job.counts = !c->turn.barred;
     job.at_floor = timeline == s->transition.floor;
@@ -414,6 +420,17 @@ static void reserve(struct procedure_call *c)
     procedure_go(c, RESTORE_PROMOTE, next_heir(c));
 }
 
+/* Whether the last WAL of the data that is given up reaches the archive, as it does when a primary stops in order. A
+ * single member that is overwritten has stopped before its copy was made. */
+static bool archives_last_wal(const struct procedure_call *c)
+{
+    const struct procedure_member *primary = procedure_primary(c->view);
+
+    if (primary != NULL)
+        return primary->status->archive.error[0] == '\0';
+    return has_place(c, PLACE_OVERWRITE) && c->view->members_nr == 1 && (c->restore.tentative || c->restore.complete);
+}
+
 /* All that can fail or take long happens here, while the primary still serves. */
 static void promote(struct procedure_call *c)
 {
@@ -425,6 +442,7 @@ static void promote(struct procedure_call *c)
 
     job.timeline = t->reserved;
     job.replaces = c->view->state->lock.timeline;
+    job.unarchived = !archives_last_wal(c);
     job.plan = undo ? NULL : job.plan;
     result = run(c, "restore_promote", job, undo ? "the undo" : "the switch");
     if (result == NULL || !unpaused(c) || !may_inherit(c, c->turn.name) || !procedure_received_wal_archived(c))

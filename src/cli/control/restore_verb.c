@@ -553,8 +553,6 @@ static int prepare(struct restore *r, json_t *arguments, const char *name, bool 
     json_add_text(arguments, "place", explain_place(r, name, in_place, has_primary));
     if (!has_primary && same_text(cli_text(cli, "to"), "latest"))
         cli_say(cli, "Without a primary, `latest` is the last archived commit. Those that were not archived are LOST.");
-    if (!has_primary && cli_text(cli, "to-point") != NULL)
-        cli_say(cli, "Without a primary, this is the last archived point of that name. A later one may be LOST.");
     if (confirm(r, "Prepare the copy?") != 0)
         return 1;
     rv = procedure_run(cli, &r->cluster, PROCEDURE_RESTORE, arguments, "the copy is not ready; nothing was switched");

@@ -105,8 +105,10 @@ static json_t *promote(struct rebuild *r)
     char prepared[PG_PATH_LEN];
     struct controldata data;
 
-    if (cli_flag(r->s->cli, "original-gone"))
+    if (cli_flag(r->s->cli, "original-gone")) {
         promotion.replaces = (uint32_t)restore_plan_of(r->plan).head;
+        promotion.unarchived = true;
+    }
     promotion.no_workers = !cli_flag(r->s->cli, "original-gone");
     rebuild_statements(r, &sql);
     promotion.sql = buf_cstr(&sql);

@@ -87,6 +87,15 @@ bool restore_entry(const struct pg_history_line *line, uint32_t *ret_replaces, u
     return released_parse_restore(line->reason, ret_replaces, ret_us);
 }
 
+bool history_leaves_unarchived(const char *text, uint32_t timeline)
+{
+    char comment[REASON_LEN];
+    struct recovery_mark mark;
+
+    snprintf(comment, sizeof(comment), UNARCHIVED_COMMENT, timeline);
+    return text != NULL && (strstr(text, comment) != NULL || history_text_mark_of(text, timeline, &mark));
+}
+
 /* The newest restore among the ancestors: its time, 0 none. */
 static uint64_t last_restore(const struct ancestry *a, uint32_t *ret_replaces)
 {

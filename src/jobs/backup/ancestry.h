@@ -9,6 +9,8 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/pgdata/pgparse.h"
 
+#include <inttypes.h>
+
 /* A lost primary can have archived WAL beyond the point where its successor began. The archive then looks as if a copy
  * had been promoted beside a cluster that went on. So the successor archives a note under its timeline's ID. */
 #define FAILOVER_NOTE_ENDING ".failover"
@@ -43,6 +45,11 @@ bool ancestry_has_backup(const struct ancestry *a, const json_t *backup);
 void history_of_restore(const char *text, uint64_t end_lsn, uint32_t replaces, uint64_t now_us, struct buf *out);
 /* False if the entry is not that of a restore. */
 bool restore_entry(const struct pg_history_line *line, uint32_t *ret_replaces, uint64_t *ret_us);
+/* It follows the entry of a restore, with the ID of the new timeline. These words are a stored format. */
+#define UNARCHIVED_COMMENT "# Timeline %" PRIu32 " replaces one whose last WAL may not be archived.\n"
+/* Whether the history `text` shows that the cluster may have given up unarchived WAL when it began this timeline: by
+ * such a restore, a takeover or a recovery. `text` may be NULL. */
+bool history_leaves_unarchived(const char *text, uint32_t timeline);
 
 /* The branch on which the cluster was at that time: `head`, or one that a later restore has replaced. */
 uint32_t timeline_at_time(const json_t *files, uint32_t head, uint64_t time_us, uint32_t segment_size);

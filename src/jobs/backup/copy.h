@@ -52,7 +52,8 @@ struct copy_target { /* without one of the first three: the end of the archive *
     uint64_t system_id; /* 0 any */
     bool complete;      /* the archive has all commits up to now */
     /* For a name: */
-    bool ends_early;      /* the cluster is known to have written WAL behind the end of the archive */
+    bool ends_early;      /* the cluster may have written WAL behind the end of the archive */
+    bool backlog;         /* so may a former primary, on a timeline that a restore has replaced */
     uint64_t primary_lsn; /* the archive must have the WAL up to here, and later segments do not count; 0 its end */
     /* Unless NULL, the plan fills this in, and leaves the test for room to copy_parts_choose() (copy_parts.h). */
     struct copy_parts *parts;
@@ -105,6 +106,7 @@ bool copy_control(struct copy *c, struct controldata *ret);
 struct copy_promotion {
     uint32_t timeline; /* reserved, and above all in the archive */
     uint32_t replaces; /* the timeline that the cluster gives up; 0 none */
+    bool unarchived;   /* that one may have WAL that never reaches the archive */
     const char *sql;   /* further statements, on one line; NULL none */
     bool no_workers;   /* its next server will run with max_worker_processes = 0 */
 };

@@ -271,14 +271,16 @@ bool search_choose_timeline(struct search *s)
     return copy_fail(a->copy, "the archive has no history of timeline %" PRIu32 "; see `pgquorum doctor`", timeline);
 }
 
-/* `missing` is a segment that the archive lacks, or "" if it lacks its end. `last` is the newest point that it has. */
+/* `missing` is a segment that the archive lacks, or "" if it may lack a timeline's end. `last` is the newest point that it has. */
 static bool fail_point_in_doubt(struct search *s, const char *missing)
 {
-    char lack[REASON_LEN] = "the cluster's newest WAL is not archived (see `pgquorum doctor`)";
+    char lack[REASON_LEN] = "a restore, takeover or recovery has given up WAL that was perhaps not archived";
     char time[COPY_TIME_LEN], lsn[LSN_LEN];
 
     if (missing[0] != '\0')
         snprintf(lack, sizeof(lack), "the WAL segment %s is missing from the archive", missing);
+    else if (s->target.ends_early)
+        snprintf(lack, sizeof(lack), "the cluster's newest WAL is not archived (see `pgquorum doctor`)");
     if (s->last.lsn == 0)
         return copy_fail(s->archive.copy, "the archive has no restore point '%s', but %s", s->target.name, lack);
     lsn_text(s->last.lsn, lsn);
@@ -338,7 +340,9 @@ static bool find_abandoned_point(struct search *s, unsigned line, char missing[W
     char time[COPY_TIME_LEN];
     bool at_fork = false;
 
+    s->gave_up_wal |= s->target.backlog && restore_entry(fork, &(uint32_t){0}, &(uint64_t){0});
     for (uint32_t timeline = ancestry_child(&own_path, line); timeline > fork->timeline && found.lsn == 0; timeline--) {
+        s->gave_up_wal |= history_leaves_unarchived(ancestry_text(s->archive.files, timeline), timeline);
         s->path = (struct ancestry){0};
         if (ancestry_read(s->archive.files, timeline - 1, &s->path)) {
             found = point_behind_fork(s, parting_lsn(&s->path, fork), &at_fork, missing);
@@ -391,7 +395,7 @@ static bool find_restore_point(struct search *s)
     }
     if (s->archive.failed)
         return false;
-    if (missing[0] != '\0' || s->target.ends_early)
+    if (missing[0] != '\0' || s->target.ends_early || s->gave_up_wal)
         return fail_point_in_doubt(s, missing);
     if (s->last.lsn == 0)
         return copy_fail(s->archive.copy, "the archive has no restore point '%s'", s->target.name);

@@ -57,7 +57,8 @@ static bool restored_at(const char *wal, uint32_t timeline, uint64_t lsn)
 }
 
 /* Checks where PostgreSQL has begun the timeline, and notes the restore in its history file. */
-static bool note_restore(struct copy *c, const char *wal, uint32_t timeline, const json_t *plan, uint32_t replaces)
+static bool note_restore(struct copy *c, const char *wal, uint32_t timeline, const json_t *plan,
+                         const struct copy_promotion *p)
 {
     text_auto *text = history_file_read(wal, timeline);
     struct timeline_origin origin = {0};
@@ -72,7 +73,9 @@ static bool note_restore(struct copy *c, const char *wal, uint32_t timeline, con
         return copy_fail(c, "the copy has ended its recovery at %s, which is not its target", lsn);
     }
     gettimeofday(&now, NULL);
-    history_of_restore(text, origin.lsn, replaces, (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_usec, &noted);
+    history_of_restore(text, origin.lsn, p->replaces, (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_usec, &noted);
+    if (p->unarchived)
+        buf_printf(&noted, UNARCHIVED_COMMENT, timeline);
     return history_file_write(&io, wal, timeline, buf_cstr(&noted)) == 0 || copy_fail(c, "%s", io.errmsg);
 }
 
@@ -144,12 +147,12 @@ static bool run_single(struct copy *c, const json_t *plan, uint32_t along, const
 
 /* Finishes or undoes an earlier attempt. *plan becomes NULL if the data has left the plan's timeline at its target. */
 static bool resume(struct copy *c, const char *wal, const struct controldata *data, const json_t **plan,
-                   uint32_t replaces)
+                   const struct copy_promotion *p)
 {
     json_auto_t *marker = copy_marker(c);
     const json_t *marked = json_object_get(marker, "plan");
     uint32_t tried = (uint32_t)member_count(marker, "timeline"), timeline = control_timeline(&data->control);
-    bool ok = tried != timeline || note_restore(c, wal, timeline, marked, replaces);
+    bool ok = tried != timeline || note_restore(c, wal, timeline, marked, p);
 
     if (tried > timeline)
         remove_timeline(wal, tried);
@@ -189,7 +192,7 @@ uint64_t copy_promote(struct copy *c, const json_t *plan, const struct copy_prom
     if (!may_promote(c, plan))
         return 0;
     path_join(wal, c->data_dir, "pg_wal");
-    if (!copy_stop(c) || !copy_control(c, &data) || !resume(c, wal, &data, &plan, p->replaces) ||
+    if (!copy_stop(c) || !copy_control(c, &data) || !resume(c, wal, &data, &plan, p) ||
         !copy_mark(c, plan, p->timeline))
         return 0;
     from = plan != NULL ? (uint32_t)restore_plan_of(plan).timeline : control_timeline(&data.control);
@@ -203,7 +206,7 @@ uint64_t copy_promote(struct copy *c, const json_t *plan, const struct copy_prom
         return copy_fail(c, "the copy has taken timeline %" PRIu32 " instead of %" PRIu32, data.control.timeline,
                          p->timeline);
     }
-    return note_restore(c, wal, p->timeline, plan, p->replaces) && copy_unmark(c) ? data.control.checkpoint_lsn : 0;
+    return note_restore(c, wal, p->timeline, plan, p) && copy_unmark(c) ? data.control.checkpoint_lsn : 0;
 }
 
 struct own_timelines {

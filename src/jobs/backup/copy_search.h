@@ -16,6 +16,7 @@ struct search {
     const char *fault;            /* ... and which */
     uint64_t bound_lsn;           /* a walk that looks for one record ends here */
     uint64_t point_us;            /* the time of the restore point, if the target is a name */
+    bool gave_up_wal;             /* since that point, the cluster has given up WAL that the archive may lack */
     /* What a walk has found: */
     struct wal_record last; /* to replay */
     uint64_t commit_us, tablespace_lsn;

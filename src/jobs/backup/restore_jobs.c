@@ -105,6 +105,7 @@ static json_t *plan_restore(struct backup_job *job)
                                  .system_id = a.system_id,
                                  .complete = a.complete,
                                  .ends_early = a.ends_early,
+                                 .backlog = a.backlog,
                                  .primary_lsn = a.primary_lsn};
     uint32_t top = UINT32_MAX;
     struct copy c;
@@ -296,7 +297,8 @@ static void append_logins(const struct backup_job *job, struct buf *out)
 static json_t *promote(struct backup_job *job, struct copy *c, const json_t *plan)
 {
     struct restore_job a = restore_job_of(job->arguments);
-    struct copy_promotion promotion = {.timeline = (uint32_t)a.timeline, .replaces = (uint32_t)a.replaces};
+    struct copy_promotion promotion = {
+        .timeline = (uint32_t)a.timeline, .replaces = (uint32_t)a.replaces, .unarchived = a.unarchived};
     buf_auto sql = {.max = FILE_LEN_MAX};
     uint64_t lsn;
 

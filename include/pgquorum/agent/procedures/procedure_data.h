@@ -142,6 +142,8 @@ JSON_STRUCT(restore_data, RESTORE_DATA)
     X(JSON, plan) X(U64, timeline) X(U64, replaces) \
     X(JSON, target) /* the procedure's arguments */ \
     X(ID, system_id) X(FLAG, complete) X(FLAG, tentative) X(FLAG, ends_early) X(U64, primary_lsn) \
+    X(FLAG, backlog) /* a former primary has not archived all its WAL */ \
+    X(FLAG, unarchived) /* the promotion gives up WAL that may never be archived */ \
     X(FLAG, at_floor) /* `timeline` is that of the last restore, whose primary may have archived nothing, ... */ \
     X(U64, instead) /* ... and then this one counts */ \
     X(FLAG, counts) /* no earlier restore has barred the member */ \

@@ -144,9 +144,24 @@ static void end(struct procedure_call *c)
     procedure_end(c, c->restore.finished ? PROCEDURE_SUCCEEDED : PROCEDURE_CANCELED, "");
 }
 
+/* Whether an undo has returned to the data of another member than the worker. The directory beside the worker's data
+ * directory then has the worker's own former data. That is the last sound copy if the keeper's disk was damaged or
+ * reverted meanwhile, which nothing here can rule out (S46). */
+static bool leaves_former_data(const struct procedure_call *c)
+{
+    const struct state_transition *t = transition(c);
+
+    return has_place(c, PLACE_BESIDE) && t->switched > c->record->id && !c->restore.finished &&
+           t->heir_beside != c->record->id;
+}
+
 static void mention_directory(struct procedure_call *c)
 {
-    if (has_place(c, PLACE_BESIDE) && has_begun(c)) {
+    if (leaves_former_data(c)) {
+        procedure_say(c, "Member %s keeps its own former data in DATA_DIR.restore-%llu; remove that once you have "
+                         "checked the cluster's rows",
+                      worker(c), (unsigned long long)c->record->id);
+    } else if (has_place(c, PLACE_BESIDE) && has_begun(c)) {
         procedure_say(c, "Member %s may still have the directory DATA_DIR.restore-%llu; remove it once that member is "
                          "the primary or follows one",
                       worker(c), (unsigned long long)c->record->id);
@@ -159,7 +174,7 @@ static void clean_up_and_end(struct procedure_call *c)
 {
     bool counts = transition(c)->heir[0] != '\0' && transition(c)->heir_beside == c->record->id;
 
-    if (has_place(c, PLACE_BESIDE) && has_begun(c) && !counts) {
+    if (has_place(c, PLACE_BESIDE) && has_begun(c) && !counts && !leaves_former_data(c)) {
         procedure_go(c, RESTORE_CLEAN, worker(c));
         return;
     }
@@ -522,6 +537,7 @@ static void check_invariant(struct procedure_call *c)
     INVARIANT(c, restore_plan_of(c->restore.plan).only == NULL ||
                      (has_place(c, PLACE_BESIDE) && action != TRANSITION_SWITCH));
     INVARIANT(c, action != TRANSITION_UNDO || change->lsn != 0);
+    INVARIANT(c, c->at != RESTORE_OPEN || procedure_at(&c->step->record) != RESTORE_CLEAN || !leaves_former_data(c));
     INVARIANT(c, action != TRANSITION_FINISH || c->request == FINISH_REQUEST);
 }
 

@@ -139,7 +139,7 @@ static void explain_former_data(const struct restore *r, const char *keeper)
     if (moves_data(r, keeper)) {
         cli_say(r->cli,
                 "The switch %s the data directory of %s to DATA_DIR.restore-%llu on that host. It may be the LAST "
-                "copy of the former data.\nAn undo does not use it, and both undo and finish remove it.",
+                "copy of the former data.\nAn undo neither uses nor removes it; finish removes it.",
                 is_at(r, RESTORE_TRIAL) ? "has moved" : "moves", worker(r),
                 (unsigned long long)member_count(r->procedure, "id"));
     }

@@ -16,6 +16,7 @@ add_library(jobs STATIC
   backup/copy_read.c
   backup/copy_restore.c
   backup/copy_server.c
+  backup/copy_sql.c
   backup/copy_watch.c
   backup/expiry.c
   backup/fetch_ahead.c

@@ -100,6 +100,25 @@ void session_query(enum session_kind kind, unsigned major, const char *sent, str
                buf_cstr(&rows));
 }
 
+/* Only single-user mode can enter template0. */
+const char *session_next_database(const char *error)
+{
+    static const char *const databases[] = {SESSION_ANY_DATABASE, "template0", "postgres"};
+    static const char *const refusals[][2] = {{"database", " does not exist"},
+                                              {"database", " is not currently accepting connections"},
+                                              {"cannot connect to invalid database", ""}};
+    char message[128];
+
+    for (size_t i = 0; i + 1 < LENGTH_OF(databases); i++) {
+        for (size_t r = 0; r < LENGTH_OF(refusals); r++) {
+            snprintf(message, sizeof(message), "%s \"%s\"%s", refusals[r][0], databases[i], refusals[r][1]);
+            if (strstr(error, message) != NULL)
+                return databases[i + 1];
+        }
+    }
+    return NULL;
+}
+
 /* Appends the pinned settings as SET statements, with two exceptions: SET cannot change post_auth_delay, and the
  * server's command line chooses exit_on_error. */
 static void append_settings(unsigned major, struct buf *out)
@@ -123,7 +142,7 @@ void single_user_build(const char *program, const char *const *options, unsigned
         ret->argv[2 + n] = options[n];
     }
     ret->database = &ret->argv[2 + n];
-    *ret->database = "template1";
+    *ret->database = SESSION_ANY_DATABASE;
     if (sql != NULL) {
         append_settings(major, &ret->input);
         buf_printf(&ret->input, "%s\n", sql);

@@ -29,12 +29,23 @@ void session_export(enum session_kind kind, unsigned major, const char *override
 /* Appends a query that makes the settings which the options `sent` lack, if any. It trusts no search_path. */
 void session_query(enum session_kind kind, unsigned major, const char *sent, struct buf *out);
 
+/* ---- which database: an owner can drop or rename any of them ---- */
+
+/* Work on the shared catalogs of an unknown server begins in this database. */
+#define SESSION_ANY_DATABASE "template1"
+/* The database to try next if `error`, in English, says that such a session could not enter its own; else NULL. */
+const char *session_next_database(const char *error);
+/* An expression for the database that the agent of a new cluster uses, its postgresql.database. */
+#define SQL_AGENT_DATABASE                                                        \
+    "(SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2" \
+    " ORDER BY datname <> 'postgres', datistemplate, datname LIMIT 1)"
+
 enum { SINGLE_USER_OPTIONS_MAX = 512 };
 
 /* A run of the server in single-user mode, where no client can connect. */
 struct single_user {
     const char *argv[SINGLE_USER_OPTIONS_MAX + 4];
-    const char **database; /* in argv: template1, unless the caller changes it */
+    const char **database; /* in argv: SESSION_ANY_DATABASE, unless the caller changes it */
     struct buf input;      /* to be closed; `failed` if it does not fit */
 };
 /* `options` end with NULL, and are borrowed. Each line of `sql` is a transaction. It runs with the settings of a

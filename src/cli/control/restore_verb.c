@@ -325,9 +325,10 @@ static int cancel(struct restore *r)
 static bool copy_answers(const struct restore *r)
 {
     const struct restore_data copy = data(r);
+    const char *const *login =
+        SQL_WORDS("host", copy.socket, "port", COPY_PORT, "user", copy.user, "dbname", SESSION_ANY_DATABASE);
 
-    return sql_ping(SQL_WORDS("host", copy.socket, "port", COPY_PORT, "user", copy.user, "dbname", "template1")) ==
-           PQPING_OK;
+    return sql_ping(login) == PQPING_OK; /* also if that database is missing */
 }
 
 /* The partitions and inheritance children of the tables that match $1, which pg_dump leaves out. The pattern becomes
@@ -404,6 +405,7 @@ static int run_client(struct restore *r)
     const struct cli *cli = r->cli;
     bool dumps = strcmp(cli->args.texts[0], "dump") == 0;
     static const char *argv[WORDS_MAX + CLI_ARGS_MAX];
+    const char *own = cli->config->postgresql.database != NULL ? cli->config->postgresql.database : "postgres";
     char usual[NAME_LEN];
     unsigned n = 1;
 
@@ -414,7 +416,7 @@ static int run_client(struct restore *r)
               "Use `pgquorum restore table` there.\n",
               cli->io.err);
     }
-    snprintf(usual, sizeof(usual), "%s", only_database(r) != NULL ? only_database(r) : "postgres");
+    snprintf(usual, sizeof(usual), "%s", only_database(r) != NULL ? only_database(r) : own);
     setenv("PGHOST", data(r).socket, 1);
     setenv("PGPORT", COPY_PORT, 1);
     setenv("PGUSER", data(r).user, 1);

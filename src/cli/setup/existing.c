@@ -405,15 +405,21 @@ void existing_forget(const struct setup *s)
 static json_t *run_single(struct setup *s, const struct existing *e, const char *what, const char *sql)
 {
     json_t *result = NULL;
-    const char *options[ARGS_MAX + 8] = {"--exit_on_error=on"}, *mark = NULL;
+    const char *options[ARGS_MAX + 8] = {"--exit_on_error=on", "--lc_messages=C"}, *mark = NULL;
     char program[PATH_MAX];
     buf_auto output = {0};
     struct single_user run;
 
-    add_options(e, options, 1);
+    add_options(e, options, 2);
     single_user_build(path_join(program, s->bin_dir, "postgres"), options, s->major, sql, &run);
-    if (run_server(s, run.argv, buf_cstr(&run.input), &output))
-        mark = strstr(buf_cstr(&output), "= \"" RESULT_MARK);
+    while (*run.database != NULL) {
+        buf_close(&output);
+        if (run_server(s, run.argv, buf_cstr(&run.input), &output)) {
+            mark = strstr(buf_cstr(&output), "= \"" RESULT_MARK);
+            break;
+        }
+        *run.database = session_next_database(buf_cstr(&output));
+    }
     if (mark != NULL)
         result = json_loads(strchr(mark, ':') + 1, JSON_DISABLE_EOF_CHECK, NULL);
     else
@@ -436,13 +442,12 @@ json_t *existing_facts(struct setup *s, const struct existing *e)
         " 'files', (SELECT json_object_agg(name, setting ORDER BY seqno) FROM f WHERE NOT altered),"
         " 'system', (SELECT json_object_agg(name, setting ORDER BY seqno) FROM f WHERE altered),"
         " 'command_line', (SELECT json_object_agg(lower(name), current_setting(name)) FROM pg_settings"
-        "  WHERE source = 'command line' AND name <> 'exit_on_error'),"
+        "  WHERE source = 'command line' AND name <> 'exit_on_error' AND (name, setting) <> ('lc_messages', 'C')),"
         " 'external', (SELECT string_agg(DISTINCT sourcefile, ', ') FROM f"
         "  WHERE NOT starts_with(sourcefile, current_setting('data_directory') || '/')),"
         " 'remote_apply', " SQL_HAS_REMOTE_APPLY ","
         " 'slots', (SELECT string_agg(slot_name, ', ') FROM pg_replication_slots),"
-        " 'database', (SELECT datname FROM pg_database WHERE datallowconn"
-        "  ORDER BY datname <> 'postgres', datistemplate, datname LIMIT 1))");
+        " 'database', " SQL_AGENT_DATABASE ")");
 }
 
 /* The names are ours and the verifier is base64, so nothing needs quoting. */

@@ -104,6 +104,7 @@ static json_t *promote(struct rebuild *r)
     buf_auto sql = {.max = 1 << 16};
     char prepared[PG_PATH_LEN];
     struct controldata data;
+    json_t *result;
 
     if (cli_flag(r->s->cli, "original-gone")) {
         promotion.replaces = (uint32_t)restore_plan_of(r->plan).head;
@@ -114,9 +115,10 @@ static json_t *promote(struct rebuild *r)
     promotion.sql = buf_cstr(&sql);
     if (sql.failed || copy_promote(&r->copy, r->plan, &promotion) == 0 || !copy_control(&r->copy, &data))
         return NULL;
-    if (directory_holds_only(path_join(prepared, r->copy.data_dir, "pg_twophase"), NULL))
-        return json_object();
-    return json_pack("{s:I}", PREPARED_LIMIT, (json_int_t)data.max_prepared_transactions);
+    result = rebuild_promoted(r);
+    if (!directory_holds_only(path_join(prepared, r->copy.data_dir, "pg_twophase"), NULL))
+        json_add(result, PREPARED_LIMIT, json_integer((json_int_t)data.max_prepared_transactions));
+    return result;
 }
 
 static json_t *undo(struct rebuild *r)
@@ -247,6 +249,7 @@ static int restore(struct rebuild *r)
         show_target_in_zones(r);
     if (r->config != NULL && rebuild_describe(r) == 0)
         promoted = rebuild_step(r, promote);
+    rebuild_describe_promoted(r, promoted);
     if (json_object_get(promoted, PREPARED_LIMIT) != NULL)
         fit_prepared_transactions(r, json_object_get(promoted, PREPARED_LIMIT));
     rv = promoted != NULL ? setup_write(s, r->description) : SETUP_FAILED;

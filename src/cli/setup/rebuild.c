@@ -124,3 +124,17 @@ void rebuild_statements(const struct rebuild *r, struct buf *sql)
     }
     buf_printf(sql, "\nALTER SYSTEM RESET archive_mode\nALTER SYSTEM RESET archive_command");
 }
+
+json_t *rebuild_promoted(const struct rebuild *r)
+{
+    return json_pack("{s:o*}", "database", json_string(r->copy.database));
+}
+
+/* The original may have had no database `postgres`. Only its hosts' own files said which one it used. */
+void rebuild_describe_promoted(struct rebuild *r, const json_t *promoted)
+{
+    const char *database = member_text(promoted, "database");
+
+    if (database[0] != '\0' && strcmp(database, "postgres") != 0)
+        json_add_text(section_at(r->description, "config.postgresql"), "database", database);
+}

@@ -44,6 +44,9 @@ void rebuild_close(struct rebuild *r);
 json_t *rebuild_step(struct rebuild *r, json_t *(*step)(struct rebuild *r));
 /* Appends the SQL that prepares the data for the cluster of the description. */
 void rebuild_statements(const struct rebuild *r, struct buf *sql);
+/* A new result for the step that has made the data a primary. The second function adds it to the description. */
+json_t *rebuild_promoted(const struct rebuild *r);
+void rebuild_describe_promoted(struct rebuild *r, const json_t *promoted);
 
 /* ---- rebuild_settings.c ---- */
 

@@ -129,7 +129,7 @@ static json_t *revive(struct rebuild *r)
     buf_auto sql = {.max = 1 << 16};
 
     rebuild_statements(r, &sql);
-    return !sql.failed && copy_revive(&r->copy, buf_cstr(&sql)) ? json_object() : NULL;
+    return !sql.failed && copy_revive(&r->copy, buf_cstr(&sql)) ? rebuild_promoted(r) : NULL;
 }
 
 static int take_over(struct rebuild *r)
@@ -147,6 +147,7 @@ static int take_over(struct rebuild *r)
     revived = rebuild_step(r, revive);
     if (revived == NULL)
         return SETUP_FAILED;
+    rebuild_describe_promoted(r, revived);
     path_join(kept, s->data_dir, KEPT_CONFIG_FILE);
     path_join(aside, s->data_dir, FORMER_CONFIG_FILE);
     if (has_file(s->data_dir, KEPT_CONFIG_FILE))

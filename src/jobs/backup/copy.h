@@ -31,6 +31,8 @@ struct copy {
     bool disposable;     /* it is only checked, and not used after a crash; only such a copy is promoted if partial */
     bool for_dumps;      /* the server's lock table has room for pg_dump */
     char user[NAME_LEN]; /* a superuser to try; after copy_replay(), one that can log in, or "" */
+    /* After copy_promote() or copy_revive(): a database that an agent can use; "" none. */
+    char database[NAME_LEN];
     void (*progress)(void *ctx, const char *line);
     void *ctx;
     json_t *config; /* the backup's dynamic configuration, once it is restored; the caller frees it */

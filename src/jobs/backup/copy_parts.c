@@ -134,14 +134,14 @@ static void follow_file_copy(struct copy_parts *parts, uint64_t created, uint64_
         merge(parts, part_of(parts, source), "");
 }
 
-/* The copy's own sessions use template1. An unused `postgres` is not worth a part. */
+/* The copy's own sessions use a template (session.h). An unused `postgres` is not worth a part. */
 static bool is_in_every_copy(const struct manifest *m, const char *oid)
 {
     uint64_t number = strtoull(oid, NULL, 10);
 
     if (number == member_count(m->oids, "postgres"))
         return member_count(m->bytes, oid) < UNUSED_DATABASE_BYTES;
-    return number == member_count(m->oids, "template1");
+    return number == member_count(m->oids, "template1") || number == member_count(m->oids, "template0");
 }
 
 /* A database that is created from another one's files gets all of them, with zeros for their holes. */

@@ -3,8 +3,8 @@
  * pgBackRest restores the files of the other databases as holes. Replay can pass over those, because the WAL has an
  * image of each page before its first change. A database that is created by copying another one's files is sound only
  * if that one is. So the databases are grouped into parts, which are restored whole or not at all. A part is named by
- * the OID of one of its databases. Every copy has the shared catalogs, template1, and the databases that were created
- * from that or from the WAL alone.
+ * the OID of one of its databases. Every copy has the shared catalogs, the two templates, and the databases that were
+ * created from those or from the WAL alone.
  *
  * A copy has two sizes. It cannot do with less than its files and its WAL, so that decides whether it is tried. Its
  * peak also has all that replay may write, also into the holes, so that is the room which a message asks for. The peak

@@ -109,6 +109,22 @@ void server_options(const struct copy *c, const json_t *plan, const struct contr
 /* The next start recovers without ever becoming a standby. */
 bool server_signal_recovery(struct copy *c);
 
+/* ---- copy_sql.c ---- */
+
+/* Runs `sql` in single-user mode, each line as a transaction, up to the first error. It closes `o`, which is from
+ * server_options(). Without a database it takes any. `output` starts zeroed, and is as for copy_run(). */
+bool copy_single_user(struct copy *c, struct options *o, const char *database, const char *sql, struct buf *output);
+/* The same in a promoted copy whose WAL no archive needs. */
+bool copy_query(struct copy *c, const struct controldata *limits, const char *database, const char *sql,
+                struct buf *output);
+/* The start of the next value of a column that is named "answer" in that output, or NULL. */
+const char *copy_next_answer(const char *output);
+/* A name may hold any byte, so it is selected in this form. */
+#define SQL_HEX(name) "encode(namesend(" name "), 'hex')"
+void copy_decode_name(const char *hex, char ret[NAME_LEN]);
+/* A new object with the names of the databases that meet this condition in SQL, by OID. NULL after an error. */
+json_t *copy_databases(struct copy *c, const struct controldata *limits, const char *condition);
+
 /* ---- copy_restore.c ---- */
 
 /* Whether data_dir may be overwritten. A directory `beside` the live one is refused if it holds anything but a restored

@@ -5,7 +5,6 @@
 
 #include "jobs/backup/ancestry.h"
 #include "jobs/backup/copy.h"
-#include "os/child.h"
 #include "os/fs.h"
 #include "os/session.h"
 #include "pgdata/files/slot_marker.h"
@@ -113,36 +112,28 @@ static bool prepare_recovery(struct copy *c, const char *wal, uint32_t from, uin
 static bool run_single(struct copy *c, const json_t *plan, uint32_t along, const struct controldata *limits,
                        const char *sql)
 {
-    enum { OWN_OPTIONS = 5 };
-    const char *options[PG_ARGV_MAX] = {"--hot_standby=off", "--recovery_target_action=promote", "--archive_mode=on",
-                                        "--exit_on_error=on", "--restore_command=false"};
     buf_auto all_sql = {.max = FILE_LEN_MAX};
     buf_auto output = {0};
-    struct single_user run;
+    const char *database;
     struct options o;
-    bool ok;
 
     server_options(c, plan, limits, &o);
+    ADD_OPTION(&o, "--hot_standby=off");
+    ADD_OPTION(&o, "--recovery_target_action=promote");
+    ADD_OPTION(&o, "--archive_mode=on");
+    ADD_OPTION(&o, "--restore_command=false");
     if (plan == NULL) {
         ADD_OPTION(&o, "--recovery_target_timeline=%" PRIu32, along);
         /* The checkpoint that ends a recovery also removes WAL that is not archived yet. */
         ADD_OPTION(&o, "--wal_keep_%s=2097151", data_major(c->data_dir) >= 13 ? "size" : "segments");
     }
-    argv_append(options, OWN_OPTIONS, &o.words, o.n);
-    buf_printf(&all_sql, "%s%s", statements, sql != NULL ? sql : "");
-    single_user_build("postgres", options, data_major(c->data_dir), buf_cstr(&all_sql), &run);
+    buf_printf(&all_sql, "%s%s\nSELECT %s AS answer", statements, sql != NULL ? sql : "", SQL_HEX(SQL_AGENT_DATABASE));
     copy_say(c, "ending the recovery");
-    ok = copy_run(c, run.argv, buf_cstr(&run.input), &output);
-    /* The owner may have dropped template1, which the server notices only after the recovery. The statements change
-     * only shared catalogs, and single-user mode may enter template0. */
-    if (!ok && strstr(c->repository->errmsg, "template1") != NULL) {
-        *run.database = "template0";
-        buf_close(&output);
-        ok = copy_run(c, run.argv, buf_cstr(&run.input), &output);
-    }
-    buf_close(&run.input);
-    buf_close(&o.words);
-    return ok;
+    if (!copy_single_user(c, &o, NULL, buf_cstr(&all_sql), &output))
+        return false;
+    database = copy_next_answer(buf_cstr(&output));
+    copy_decode_name(database != NULL ? database : "", c->database);
+    return true;
 }
 
 /* Finishes or undoes an earlier attempt. *plan becomes NULL if the data has left the plan's timeline at its target. */

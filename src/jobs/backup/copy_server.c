@@ -12,6 +12,7 @@
 #include "os/child.h"
 #include "os/fs.h"
 #include "os/procfs.h"
+#include "os/session.h"
 #include "pgdata/files/lock_file.h"
 #include "pgdata/wal/history_io.h"
 #include "pgdata/wal/segment.h"
@@ -386,25 +387,35 @@ static void find_caveat(struct copy *c, PGconn *conn)
     utf8_sanitize(c->caveat, strlen(c->caveat));
 }
 
+/* Sets c->user if this one can log in. PostgreSQL checks the role first, so a refused database shows that too. */
+static void try_user(struct copy *c, const char *user)
+{
+    const char *const *login =
+        SQL_WORDS("host", c->home, "port", COPY_PORT, "user", user, "options", ("-c " COPY_LOCK_TIMEOUT));
+    const char *database = SESSION_ANY_DATABASE;
+
+    while (database != NULL) {
+        conn_auto *conn = sql_connect(SESSION_SUPERUSER, data_major(c->data_dir), login, SQL_WORDS("dbname", database));
+
+        database = session_next_database(PQerrorMessage(conn));
+        if (PQstatus(conn) == CONNECTION_OK || database != NULL)
+            snprintf(c->user, sizeof(c->user), "%s", PQuser(conn));
+        if (PQstatus(conn) == CONNECTION_OK)
+            find_caveat(c, conn);
+    }
+}
+
 /* Finds a superuser that can log in. Roles are as they were at the target, and a rotation of secrets alternates their
  * names. */
 static void find_user(struct copy *c)
 {
     char given[NAME_LEN], twin[NAME_LEN];
-    const char *const *login =
-        SQL_WORDS("host", c->home, "port", COPY_PORT, "dbname", "template1", "options", ("-c " COPY_LOCK_TIMEOUT));
     const char *const users[] = {given, rotation_other_role(c->user, false, twin), "postgres"};
 
     memcpy(given, c->user, NAME_LEN);
     c->user[0] = '\0';
-    for (size_t i = 0; i < sizeof(users) / sizeof(users[0]) && c->user[0] == '\0'; i++) {
-        conn_auto *conn = sql_connect(SESSION_SUPERUSER, data_major(c->data_dir), login, SQL_WORDS("user", users[i]));
-
-        if (PQstatus(conn) == CONNECTION_OK) {
-            snprintf(c->user, sizeof(c->user), "%s", PQuser(conn));
-            find_caveat(c, conn);
-        }
-    }
+    for (size_t i = 0; i < sizeof(users) / sizeof(users[0]) && c->user[0] == '\0'; i++)
+        try_user(c, users[i]);
 }
 
 /* One run of the server. Returns whether it has reached the target. */

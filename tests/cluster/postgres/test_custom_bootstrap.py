@@ -117,6 +117,7 @@ def test_point_in_time(origin):
 def test_recovery_settings_of_the_method(origin):
     """keep_existing_recovery_conf: a backup program has written the settings itself."""
     cluster, plain = origin
+    sql(plain, "alter database template1 rename to renamed")  # the recovery must find another database
     path = history(plain)
     node = cluster.nodes[0]
     settings = f"restore_command = 'cp {plain.archive}/%f %p'\nrecovery_target_name = 'here'\n"

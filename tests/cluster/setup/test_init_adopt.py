@@ -52,6 +52,13 @@ def test_plain_directory_with_command_line_options_and_an_interruption(host):
     assert "already set up" in host.command("init", "--adopt", "/var/lib/postgresql", code=1)["error"]
 
 
+def test_a_server_without_template1(host):
+    data, _ = host.create_main()
+    host.psql("alter database template1 rename to renamed")
+    host.init("--adopt", data, "--stop-existing")
+    assert "lc_messages" not in str(host.config())
+
+
 def test_a_server_with_a_synchronous_standby_and_slots(host):
     """No standby can confirm a commit in single-user mode."""
     data, etc = host.create_main()

@@ -54,8 +54,17 @@ static bool keep_complaint(struct pg *pg, const char *level)
     return errmsg_fail(true, pg->op.result.errmsg, "the restored data directory: %.*s", (int)strcspn(at, "\n"), at);
 }
 
+static void recover_in(struct pg *pg, const char *database);
+
+/* The server looks for its database only after the recovery. */
 static void recovered(struct pg *pg, int err)
 {
+    const char *other = session_next_database(buf_cstr(&pg->op.errors));
+
+    if (err == ERR_CHILD && pg->op.abort_err == 0 && other != NULL) {
+        recover_in(pg, other);
+        return;
+    }
     if (err != 0 && pg->op.abort_err == 0 && !keep_complaint(pg, "FATAL:"))
         (void)keep_complaint(pg, "PANIC:");
     /* A failed statement does not end the program. */
@@ -66,7 +75,7 @@ static void recovered(struct pg *pg, int err)
     op_return(pg, err);
 }
 
-static void recover(struct pg *pg, int err)
+static void recover_in(struct pg *pg, const char *database)
 {
     char program[PG_PATH_LEN], conf[PG_PATH_LEN + 32];
     const char *options[] = {"-D", pg->data_dir, settings_config_option(pg, conf),
@@ -76,11 +85,10 @@ static void recover(struct pg *pg, int err)
     buf_auto sql = {.max = SINGLE_SQL_MAX};
     struct single_user run;
 
-    if (op_return_if_error(pg, err))
-        return;
     buf_printf(&sql, "SET log_min_messages = warning\n");
     role_append(&sql, NULL, &pg->config->postgresql.superuser, "SUPERUSER LOGIN");
     single_user_build(pg_bin(pg, "postgres", program), options, pg->major, buf_cstr(&sql), &run);
+    *run.database = database;
     if (sql.failed || run.input.failed) {
         op_fail(pg, ERR_INVALID, "the name or password of the superuser cannot be used in a statement");
     } else {
@@ -89,6 +97,12 @@ static void recover(struct pg *pg, int err)
                  recovered);
     }
     buf_close(&run.input);
+}
+
+static void recover(struct pg *pg, int err)
+{
+    if (!op_return_if_error(pg, err))
+        recover_in(pg, SESSION_ANY_DATABASE);
 }
 
 static void copied(struct pg *pg, int err)

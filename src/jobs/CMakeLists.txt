@@ -9,6 +9,7 @@ add_library(jobs STATIC
   backup/configure.c
   backup/copy.c
   backup/copy_archive.c
+  backup/copy_detach.c
   backup/copy_head.c
   backup/copy_parts.c
   backup/copy_plan.c

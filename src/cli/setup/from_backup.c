@@ -97,7 +97,7 @@ static json_t *replay(struct rebuild *r)
     return json_is_object(r->copy.config) ? r->copy.config : json_object();
 }
 
-/* If prepared transactions are open, the result has the original's limit for them. */
+/* If prepared transactions are open, the result has the original's limit for them. "closed" is as in struct copy. */
 static json_t *promote(struct rebuild *r)
 {
     struct copy_promotion promotion = {.timeline = new_timeline(r)};
@@ -110,12 +110,13 @@ static json_t *promote(struct rebuild *r)
         promotion.replaces = (uint32_t)restore_plan_of(r->plan).head;
         promotion.unarchived = true;
     }
-    promotion.no_workers = !cli_flag(r->s->cli, "original-gone");
+    promotion.trial = !cli_flag(r->s->cli, "original-gone");
     rebuild_statements(r, &sql);
     promotion.sql = buf_cstr(&sql);
     if (sql.failed || copy_promote(&r->copy, r->plan, &promotion) == 0 || !copy_control(&r->copy, &data))
         return NULL;
     result = rebuild_promoted(r);
+    json_add(result, "closed", r->copy.closed);
     if (!directory_holds_only(path_join(prepared, r->copy.data_dir, "pg_twophase"), NULL))
         json_add(result, PREPARED_LIMIT, json_integer((json_int_t)data.max_prepared_transactions));
     return result;
@@ -250,6 +251,11 @@ static int restore(struct rebuild *r)
     if (r->config != NULL && rebuild_describe(r) == 0)
         promoted = rebuild_step(r, promote);
     rebuild_describe_promoted(r, promoted);
+    EACH_ITEM(json_object_get(promoted, "closed"), line) {
+        setup_warn(s, "cannot disable the foreign servers of the database %s. It refuses connections; if you allow "
+                      "them, its foreign tables reach the original's servers",
+                   json_string_value(line));
+    }
     if (json_object_get(promoted, PREPARED_LIMIT) != NULL)
         fit_prepared_transactions(r, json_object_get(promoted, PREPARED_LIMIT));
     rv = promoted != NULL ? setup_write(s, r->description) : SETUP_FAILED;

@@ -27,6 +27,7 @@ enum { LINE_WIDTH = 100 };
 
 #define INDENT "                  "
 #define TRIAL_SUBJECT "jobs" /* only the list of a trial copy has this entry */
+#define DETACHED_SUBJECT "servers" /* a trial copy by 0.9.0 lacks it, and its foreign servers work */
 
 /* ---- making the list ---- */
 
@@ -207,8 +208,11 @@ static void add_held_back(const struct rebuild *r, json_t *list)
     run(add(list, TRIAL_SUBJECT,
             json_string("This copy runs no background jobs (such as pg_cron's), subscriptions or parallel queries. "
                         "Statements that you or a scheduler outside PostgreSQL run here can still reach other systems, "
-                        "through foreign tables, dblink or triggers.")),
+                        "as through a connection string in a dblink call.")),
         "restore allow-jobs");
+    (void)add(list, DETACHED_SUBJECT,
+              json_string("Foreign servers and subscriptions reach nothing. To turn one on again, see "
+                          "docs/reference/restores.md#foreign-servers-and-subscriptions."));
 }
 
 void not_back_record(const struct rebuild *r)
@@ -284,20 +288,28 @@ static const json_t *load(struct setup *s)
     return json_object_get(s->result, "not_back");
 }
 
-bool not_back_is_trial(struct setup *s)
+static bool has_subject(const json_t *list, const char *subject)
 {
-    EACH_ITEM(load(s), entry) {
-        if (member_is(entry, "subject", TRIAL_SUBJECT))
-            return !cli_flag(s->cli, "original-gone"); /* a repeated command may have taken the backups over */
+    EACH_ITEM(list, entry) {
+        if (member_is(entry, "subject", subject))
+            return true;
     }
     return false;
 }
 
+/* A repeated command may have taken the backups over. */
+bool not_back_is_trial(struct setup *s)
+{
+    return has_subject(load(s), TRIAL_SUBJECT) && !cli_flag(s->cli, "original-gone");
+}
+
 /* The original still runs, so its owner needs only to know how the copy differs, and what it still shares. */
-static void show_trial(const struct setup *s)
+static void show_trial(const struct setup *s, const json_t *list)
 {
     setup_say(s, "\nThis is a copy. It takes no backups, and runs no background jobs, subscriptions or hooks.");
-    setup_say(s, "The original's passwords, access rules and foreign tables STILL WORK here: docs/tasks/staging.md");
+    setup_say(s, "%s passwords and access rules STILL WORK here: docs/tasks/staging.md",
+              has_subject(list, DETACHED_SUBJECT) ? "Foreign servers are off, but the original's"
+                                                  : "The original's foreign tables,");
     setup_say(s, "If it is to replace the original, first read docs/restore.md#what-is-not-back.");
 }
 
@@ -307,7 +319,7 @@ void not_back_show(struct setup *s)
     bool trial = not_back_is_trial(s);
 
     if (trial)
-        show_trial(s);
+        show_trial(s, list);
     else if (json_array_size(list) > 0)
         setup_say(s, "\nOlder than the rows, or not back:");
     EACH_ITEM(list, entry) {

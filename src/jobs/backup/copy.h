@@ -38,6 +38,9 @@ struct copy {
     json_t *config; /* the backup's dynamic configuration, once it is restored; the caller frees it */
     /* After copy_replay(): what a transaction that is open at the target makes unusable, for people; "" nothing. */
     char caveat[REASON_LEN];
+    /* After the promotion of a trial copy: "NAME: ERROR" for each database that now refuses connections, because its
+     * foreign servers could not be disabled; NULL none. The caller frees it. */
+    json_t *closed;
     bool has_rival; /* after copy_window(): another server has begun a timeline that could pass for our successor */
     /* Why a step has failed: */
     bool lacks_room, wrong_passphrase;
@@ -110,7 +113,9 @@ struct copy_promotion {
     uint32_t replaces; /* the timeline that the cluster gives up; 0 none */
     bool unarchived;   /* that one may have WAL that never reaches the archive */
     const char *sql;   /* further statements, on one line; NULL none */
-    bool no_workers;   /* its next server will run with max_worker_processes = 0 */
+    /* The original runs on. So the copy's foreign servers and subscriptions must reach nothing, and its next server
+     * will run with max_worker_processes = 0. */
+    bool trial;
 };
 /* Replays a `fresh` or `disposable` copy, lets it begin this timeline at the target, and stops it. copy_promote() must
  * follow with the same timeline. After copy_replay(), that would replay all WAL since the last checkpoint again. */

@@ -92,6 +92,13 @@ void archived_keep_histories(struct archive *a, const struct ancestry *path);
 int archived_fetch(struct archive *a, const char *name);
 bool archived_fail_damaged(struct archive *a, const char *name); /* sets `failed`; false */
 
+/* ---- copy_detach.c ---- */
+
+/* The name of a libpq service that does not exist, and so appears in the error. Copies store it. */
+#define COPY_NO_SERVICE "disabled_in_a_copy"
+/* Makes the foreign servers and subscriptions of a promoted copy reach nothing. It may add to c->closed. */
+bool copy_detach(struct copy *c, const struct controldata *limits);
+
 /* ---- copy_head.c ---- */
 
 /* The last timeline of the cluster's history. 0 after an error, or with copy.rivals if the archive leaves a doubt. */
@@ -112,7 +119,7 @@ bool server_signal_recovery(struct copy *c);
 /* ---- copy_sql.c ---- */
 
 /* Runs `sql` in single-user mode, each line as a transaction, up to the first error. It closes `o`, which is from
- * server_options(). Without a database it takes any. `output` starts zeroed, and is as for copy_run(). */
+ * server_options(). Without a database it takes any. `output` is zeroed or from an earlier call. */
 bool copy_single_user(struct copy *c, struct options *o, const char *database, const char *sql, struct buf *output);
 /* The same in a promoted copy whose WAL no archive needs. */
 bool copy_query(struct copy *c, const struct controldata *limits, const char *database, const char *sql,

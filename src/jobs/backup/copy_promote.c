@@ -189,9 +189,11 @@ uint64_t copy_promote(struct copy *c, const json_t *plan, const struct copy_prom
     from = plan != NULL ? (uint32_t)restore_plan_of(plan).timeline : control_timeline(&data.control);
     if ((plan != NULL || from != p->timeline) && !prepare_recovery(c, wal, from, p->timeline))
         return 0;
-    if (p->no_workers) /* a server that starts as a standby gets as many as pg_control names */
+    if (p->trial) /* a server that starts as a standby gets as many as pg_control names */
         data.max_worker_processes = 0;
     if (!run_single(c, plan, from, &data, p->sql) || !copy_control(c, &data))
+        return 0;
+    if (p->trial && (!copy_detach(c, &data) || !copy_control(c, &data)))
         return 0;
     if (data.control.state != PG_CONTROL_SHUTDOWN || data.control.timeline != p->timeline) {
         return copy_fail(c, "the copy has taken timeline %" PRIu32 " instead of %" PRIu32, data.control.timeline,

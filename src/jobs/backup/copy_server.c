@@ -189,6 +189,26 @@ struct replay {
     char complaint[ERRMSG_LEN];
 };
 
+/* A paused copy is read-only, so its catalogs cannot be changed as in copy_detach.c. But its foreign tables could be
+ * read, and dblink could write. Minor versions from before August 2024 lack this parameter. */
+static void restrict_foreign_tables(struct copy *c, struct options *o)
+{
+    static const char name[] = "restrict_nonsystem_relation_kind";
+    const char *const argv[] = {"postgres", "-C", name, "-D", c->data_dir, "--config_file=/dev/null", NULL};
+    buf_auto output = {0};
+
+    if (copy_run(c, argv, NULL, &output))
+        ADD_OPTION(o, "--%s=foreign-table", name);
+}
+
+/* In the server's process. Each connection through libpq then needs a service, and no file defines any. */
+static void disable_libpq(const struct copy *c)
+{
+    setenv("PGSERVICE", COPY_NO_SERVICE, 1);
+    setenv("PGSERVICEFILE", "/dev/null", 1);
+    setenv("PGSYSCONFDIR", c->home, 1);
+}
+
 static bool start(struct copy *c, const json_t *plan, const struct controldata *limits, unsigned lock_workers,
                   bool promotes, struct replay *ret)
 {
@@ -203,6 +223,8 @@ static bool start(struct copy *c, const json_t *plan, const struct controldata *
     /* With archive_mode on and no command, the new timeline's files wait for the agent's server. */
     ADD_OPTION(&o, "--archive_mode=%s", promotes ? "on" : "off");
     ADD_OPTION(&o, "--autovacuum=off");
+    if (!promotes)
+        restrict_foreign_tables(c, &o);
     if (lock_workers > 0)
         ADD_OPTION(&o, "--%s=%u", lock_table_parameter(data_major(c->data_dir)), lock_workers);
     /* pgBackRest has synced each file already. Beside a live server, syncfs() would wait for that one's writes. */
@@ -222,6 +244,7 @@ static bool start(struct copy *c, const json_t *plan, const struct controldata *
         dup2(log, STDOUT_FILENO);
         dup2(log, STDERR_FILENO);
         child_close_fds();
+        disable_libpq(c);
         execvp(argv[0], (char *const *)argv);
         dprintf(STDERR_FILENO, "FATAL: cannot run %s: %s\n", argv[0], strerror(errno));
         _exit(1);

@@ -86,6 +86,8 @@ def test_a_second_cluster_beside_the_original(make_cluster):
         cluster.wait_healthy()
         seen_everywhere(first, "subscription_disabled", "risk", second)
         assert (source.execute(slot) or source.fetchone()) == position
+        second.sql(f"ALTER SUBSCRIPTION s CONNECTION '{publisher.dsn()}'")
+        second.sql("ALTER SUBSCRIPTION s SET (slot_name = 's')")
         second.sql("ALTER SUBSCRIPTION s ENABLE")
         cluster.cli("restore", "allow-jobs", "--force", node=first)
         gone_everywhere(first, "subscription_disabled")

@@ -271,7 +271,8 @@ bool search_choose_timeline(struct search *s)
     return copy_fail(a->copy, "the archive has no history of timeline %" PRIu32 "; see `pgquorum doctor`", timeline);
 }
 
-/* `missing` is a segment that the archive lacks, or "" if it may lack a timeline's end. `last` is the newest point that it has. */
+/* `missing` is a segment that the archive lacks, or "" if it may lack a timeline's end. `last` is the newest point
+ * that it has. */
 static bool fail_point_in_doubt(struct search *s, const char *missing)
 {
     char lack[REASON_LEN] = "a restore, takeover or recovery has given up WAL that was perhaps not archived";

@@ -56,7 +56,7 @@ def test_a_server_without_template1(host):
     data, _ = host.create_main()
     host.psql("alter database template1 rename to renamed")
     host.init("--adopt", data, "--stop-existing")
-    assert "lc_messages" not in str(host.config())
+    assert host.config()["bootstrap"]["dcs"]["postgresql"]["parameters"]["lc_messages"] != "C"  # the search's own
 
 
 def test_a_server_with_a_synchronous_standby_and_slots(host):

@@ -305,6 +305,15 @@ static const char *parameter_text(const struct setup *s, const struct existing *
     return run_server(s, argv, NULL, ret) ? buf_cstr(ret) : "";
 }
 
+static PGconn *connect_locally(const struct setup *s, const struct existing *e, const char *socket_dir,
+                               const char *database)
+{
+    return sql_connect(SESSION_SQL, s->major,
+                       SQL_WORDS("host", socket_dir, "port", NUMBER_TEXT((uint64_t)e->port), "user", s->user,
+                                 "dbname", database, "connect_timeout", "5"),
+                       NULL);
+}
+
 static bool shows_remote_apply(const struct setup *s, const struct existing *e)
 {
     account_auto scope = {0};
@@ -317,10 +326,11 @@ static bool shows_remote_apply(const struct setup *s, const struct existing *e)
     adopted_read(s->data_dir, "", &found);
     if (found.socket_dir[0] == '\0')
         return false;
-    conn = sql_connect(SESSION_SQL, s->major,
-                       SQL_WORDS("host", found.socket_dir, "port", NUMBER_TEXT((uint64_t)e->port), "user", s->user,
-                                 "dbname", "postgres", "connect_timeout", "5"),
-                       NULL);
+    conn = connect_locally(s, e, found.socket_dir, "postgres"); /* which access rules are most likely to admit */
+    if (PQstatus(conn) != CONNECTION_OK) {
+        PQfinish(conn);
+        conn = connect_locally(s, e, found.socket_dir, SESSION_ANY_DATABASE);
+    }
     result = sql_try_within(conn, SQL_WORDS("SELECT " SQL_HAS_REMOTE_APPLY), false, ANSWER_MS);
     return result_flag(result, 0, 0);
 }

@@ -36,7 +36,7 @@ void session_query(enum session_kind kind, unsigned major, const char *sent, str
 /* The database to try next if `error`, in English, says that such a session could not enter its own; else NULL. */
 const char *session_next_database(const char *error);
 /* An expression for the database that the agent of a new cluster uses, its postgresql.database. */
-#define SQL_AGENT_DATABASE                                                        \
+#define SQL_AGENT_DATABASE                                                       \
     "(SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2" \
     " ORDER BY datname <> 'postgres', datistemplate, datname LIMIT 1)"
 

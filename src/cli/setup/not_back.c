@@ -26,7 +26,7 @@
 enum { LINE_WIDTH = 100 };
 
 #define INDENT "                  "
-#define TRIAL_SUBJECT "jobs" /* only the list of a trial copy has this entry */
+#define TRIAL_SUBJECT "jobs"       /* only the list of a trial copy has this entry */
 #define DETACHED_SUBJECT "servers" /* a trial copy by 0.9.0 lacks it, and its foreign servers work */
 
 /* ---- making the list ---- */

@@ -77,7 +77,7 @@ json_t *copy_databases(struct copy *c, const struct controldata *limits, const c
 
     buf_printf(&sql,
                "SELECT concat(oid, ' ', " SQL_HEX("datname") ") AS answer FROM pg_database"
-               " WHERE datconnlimit <> -2 AND %s",
+                                                             " WHERE datconnlimit <> -2 AND %s",
                condition);
     if (!copy_query(c, limits, NULL, buf_cstr(&sql), &output))
         return NULL;

@@ -58,14 +58,18 @@ add_library(jobs STATIC
   upgrade/check.c
   upgrade/convert.c
   upgrade/indexes.c
+  upgrade/keys.c
   upgrade/member.c
+  upgrade/owner.c
   upgrade/pg_upgrade.c
   upgrade/pg_upgrade_failure.c
   upgrade/rehearse.c
   upgrade/report.c
+  upgrade/role_settings.c
   upgrade/scratch.c
   upgrade/settings.c
   upgrade/stale.c
+  upgrade/stems.c
   upgrade/tree.c
   upgrade/way_back.c
   warm/warm.c)

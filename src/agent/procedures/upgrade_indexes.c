@@ -9,9 +9,10 @@
  * The default limit of the pause ends no rebuild that advances. The job applies it to an index that makes no progress,
  * and then goes on with the next.
  *
- * Invariant (S290): clients reach a stale index only if the procedure has reported that it was not rebuilt. The commit
- * itself sets reindex_due, so no member starts the new version without knowing it. A standby then waits until it has
- * replayed the rebuild, also if it starts much later, as the keeper does. */
+ * Invariant (S290): the conversion has made each stale index invalid, so that it answers no query. Clients must do
+ * without one only if the procedure has reported that it was not rebuilt. The commit itself sets reindex_due, so no
+ * member starts the new version without knowing it. A standby then waits until it has replayed the rebuild, also if it
+ * starts much later, as the keeper does. */
 
 #include "upgrade.h"
 

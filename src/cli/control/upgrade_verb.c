@@ -283,8 +283,8 @@ static void explain_cover(const struct upgrade *u)
     if (data(u).stale_indexes[0] != '\0' && given(u).max_pause == 0) {
         cli_say(u->cli, "After the conversion, the pause lasts for as long as the rebuild of indexes advances.");
     } else if (data(u).stale_indexes[0] != '\0') {
-        cli_say(u->cli, "If it reaches that after the conversion, clients return to PostgreSQL %u with the indexes "
-                        "that are not rebuilt yet.",
+        cli_say(u->cli, "If it reaches that after the conversion, clients return to PostgreSQL %u, and their queries "
+                        "do without the indexes that are not rebuilt yet.",
                 new_major(u));
     }
 }
@@ -293,8 +293,8 @@ static int judge_indexes(const struct upgrade *u)
 {
     if (data(u).committed_us == 0 || data(u).rolled_back || data(u).stale_indexes[0] == '\0')
         return 0;
-    return cli_error(u->cli, "these indexes were not rebuilt, and may miss rows and accept duplicates: %s; `pgquorum "
-                             "doctor` says how to rebuild them",
+    return cli_error(u->cli, "these indexes were not rebuilt, so they answer no query and may accept duplicates: %s; "
+                             "`pgquorum doctor` says how to rebuild them",
                      data(u).stale_indexes);
 }
 

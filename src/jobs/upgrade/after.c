@@ -58,6 +58,16 @@ json_t *job_upgrade_stanza(struct backup_job *job)
     return upgrade_result_json(r.found);
 }
 
+/* The statistics of an index's expression need the database's DateStyle, as its keys do (owner.h). */
+static json_t *analyze_options(const char *pinned)
+{
+    static const char pin[] = "-c DateStyle=ISO";
+    const char *at = strstr(pinned, pin);
+
+    return json_sprintf("%.*s%s -c synchronous_commit=off", (int)(at != NULL ? (size_t)(at - pinned) : strlen(pinned)),
+                        pinned, at != NULL ? at + strlen(pin) : "");
+}
+
 /* Each table is a transaction, whose commit need not wait for the disk. The first stages would replace the
  * statistics that pg_upgrade has kept with worse ones. */
 static bool analyze_in_stages(struct report *r, bool with_catalogs)
@@ -72,7 +82,7 @@ static bool analyze_in_stages(struct report *r, bool with_catalogs)
         argv[n++] = "--exclude-schema=pg_catalog";
         argv[n++] = "--exclude-schema=information_schema";
     }
-    json_add(login, "options", json_sprintf("%s -c synchronous_commit=off", member_text(login, "options")));
+    json_add(login, "options", analyze_options(member_text(login, "options")));
     login_export(login);
     return report_run(r, NULL, argv);
 }

@@ -1,10 +1,12 @@
 /* Finds and rebuilds the stale indexes of a major upgrade: those that the new version may search differently than the
  * old one has built them, so that they miss rows and accept duplicates.
  *
- * On the new version they are first marked, by their files, which REINDEX replaces. As a setting of the database, the
- * list follows the data through a failover or restore. So a job that was interrupted goes on where it was, and the
- * trial "databases" reports what is left. */
+ * The conversion marks them, by their files, which REINDEX replaces. As a setting of the database, the list follows the
+ * data through a failover or restore. So a job that was interrupted goes on where it was, and the trial "databases"
+ * reports what is left. A marked index is also invalid: PostgreSQL maintains it, but answers no query from it until a
+ * REINDEX has succeeded (S290). */
 
+#include "owner.h"
 #include "report.h"
 #include "stale.h"
 
@@ -39,7 +41,6 @@ enum { TABLE_BYTES_PER_MS = 100 << 10,  /* a guess at how fast a rebuild reads t
 #define NAME "format('%s in %I', c.oid::regclass, current_database())"
 #define STALE "FROM pg_index JOIN pg_class c ON c.oid = indexrelid WHERE relkind = 'i' AND c.oid >= 16384 AND " \
               "relpersistence <> 't' AND indisvalid AND (c.oid IN (SELECT oid FROM stale) OR " IS_MARKED ")"
-#define STALE_PARTITIONED "FROM pg_class c WHERE relkind = 'p' AND c.oid IN (SELECT oid FROM stale)"
 
 /* Runs a statement in all databases. It consists of `head`, the definition of `stale` (stale.h), and `tail`. */
 static json_t *query_stale(struct report *r, const char *head, const char *tail)
@@ -131,20 +132,69 @@ uint64_t indexes_announce(struct report *r)
     return seconds;
 }
 
+/* An index that an earlier upgrade has left invalid would be lost, since pg_upgrade leaves out such indexes. */
+static void refuse_leftovers(struct report *r)
+{
+    json_t *names = report_values_everywhere(r, "SELECT " NAME " " MARKED " AND c.oid IN "
+                                                "(SELECT indexrelid FROM pg_index WHERE NOT indisvalid) ORDER BY 1");
+
+    if (json_object_size(names) > 0) {
+        report_line(r, "refused", "pg_upgrade would drop the indexes that the last upgrade could not rebuild; rebuild "
+                                  "them as `pgquorum doctor` says, or drop them: %s",
+                    report_list(names));
+    }
+}
+
+void indexes_check(struct report *r)
+{
+    json_t *databases = query_stale(r, "", "SELECT current_database() " STALE " LIMIT 1");
+
+    refuse_leftovers(r);
+    EACH_KEY(databases, database) {
+        conn_auto *conn = owner_connect(r, database);
+        buf_auto stale = {.max = SQL_MAX};
+
+        stale_define(&stale, r->found.other_icu, r->to);
+        buf_printf(&stale, " SELECT c.oid " STALE);
+        if (conn != NULL)
+            keys_check(r, conn, buf_cstr(&stale));
+    }
+}
+
+/* ---- on either version ---- */
+
+bool indexes_check_partitions(struct report *r)
+{
+    json_t *names = query_stale(r, "", "SELECT " NAME " FROM pg_class c WHERE relkind = 'p' "
+                                       "AND c.oid IN (SELECT oid FROM stale) ORDER BY 1");
+
+    EACH_KEY(names, name)
+        fprintf(stderr, "table with partitions by text: %s\n", name);
+    if (json_object_size(names) == 0)
+        return names != NULL;
+    return report_refuse(r, "%zu table(s) are partitioned by text that PostgreSQL %u may sort or convert differently, "
+                            "so queries would miss rows: %s. %s their partitions until after the upgrade; see "
+                            "docs/major-upgrade.md#partitions-by-text",
+                         json_object_size(names), r->to, report_list(names),
+                         r->found.other_icu ? "Install a build of that version with the old one's ICU, or detach"
+                                            : "Detach");
+}
+
 /* ---- on the new version ---- */
 
-/* Marks them once for each upgrade, which the system identifier tells apart. */
-static bool mark(struct report *r)
+/* Does so once for each upgrade, which the system identifier tells apart. */
+bool indexes_mark(struct report *r)
 {
     static const char head[] =
         "DO $do$DECLARE files oid[]; upgrade text := (SELECT system_identifier FROM pg_control_system()); BEGIN "
         "IF current_setting('pgquorum.reindex_for', true) = upgrade THEN RETURN; END IF;";
     static const char tail[] =
         "SELECT array_agg(relfilenode) INTO files " STALE "; IF files IS NULL THEN RETURN; END IF; "
+        "UPDATE pg_index SET indisvalid = false "
+        "WHERE indexrelid IN (SELECT oid FROM pg_class WHERE relkind = 'i' AND relfilenode = ANY (files)); "
         "EXECUTE format('ALTER DATABASE %I SET pgquorum.reindex = %L', current_database(), files); "
         "EXECUTE format('ALTER DATABASE %I SET pgquorum.reindex_for = %L', current_database(), upgrade); END$do$";
 
-    r->found.other_icu = upgrade_job_of(r->job->arguments).other_icu;
     return query_stale(r, head, tail) != NULL;
 }
 
@@ -158,39 +208,25 @@ static json_t *find_marked(struct report *r)
 }
 
 /* Records the new version of ICU in each database that has nothing left of the old one's order. Until then PostgreSQL
- * warns, and the trials report that the member cannot serve the data. A rebuild moves no row to another partition, and
- * does nothing about libc. */
+ * warns, and the trials report that the member cannot serve the data. A rebuild does nothing about libc. */
 static bool refresh_collations(struct report *r)
 {
-    static const char head[] = "DO $do$DECLARE name text; BEGIN IF EXISTS (SELECT " MARKED ") OR EXISTS (";
-    static const char tail[] =
-        "SELECT " STALE_PARTITIONED ") THEN RETURN; END IF; "
+    static const char sql[] =
+        "DO $do$DECLARE name text; BEGIN IF EXISTS (SELECT " MARKED ") THEN RETURN; END IF; "
         "FOR name IN SELECT format('COLLATION %s.%I REFRESH', collnamespace::regnamespace, collname) "
         "FROM pg_collation WHERE collprovider = 'i' AND oid >= 16384 AND collversion IS NOT NULL "
         "UNION ALL SELECT format('DATABASE %I REFRESH COLLATION', datname) FROM pg_database d "
         "WHERE datname = current_database() AND to_jsonb(d)->>'datlocprovider' = 'i' "
         "LOOP EXECUTE format('ALTER %s VERSION', name); END LOOP; END$do$";
 
-    return !r->found.other_icu || query_stale(r, head, tail) != NULL;
-}
-
-static bool report_partitioned(struct report *r)
-{
-    json_t *names = query_stale(r, "", "SELECT " NAME " " STALE_PARTITIONED " ORDER BY 1");
-
-    if (json_object_size(names) > 0) {
-        report_line(r, "risk", "%zu table(s) are partitioned by text that may sort differently now; verify that each "
-                               "row is in its partition, then refresh the versions of the collations: %s",
-                    json_object_size(names), report_list(names));
-    }
-    return names != NULL;
+    return !r->found.other_icu || report_values_everywhere(r, sql) != NULL;
 }
 
 bool indexes_report_stale(struct report *r)
 {
-    json_t *names = mark(r) && refresh_collations(r) ? find_marked(r) : NULL;
+    json_t *names = refresh_collations(r) ? find_marked(r) : NULL;
 
-    if (names == NULL || (r->found.other_icu && !report_partitioned(r)))
+    if (names == NULL)
         return false;
     if (json_object_size(names) > 0)
         report_line(r, "risk", "%zu index(es) are not rebuilt: %s", json_object_size(names), r->found.stale_indexes);
@@ -252,56 +288,76 @@ static void report_failure(struct report *r, const char *name, const PGresult *r
     }
 }
 
-/* Closing this session ends its REINDEX, which would otherwise keep its locks. */
-static PGconn *connect_for_reindex(struct report *r, const char *database)
+/* Closing this session ends its REINDEX, which would otherwise keep its locks. `catalog` is a pinned session in that
+ * database. */
+static PGconn *connect_for_reindex(struct report *r, PGconn *catalog, const char *owner)
 {
-    PGconn *conn = job_connect_to(r->job, r->job->login, database);
+    text_auto *settings = owner_settings(catalog, owner, owner);
+    PGconn *conn;
 
+    if (settings == NULL) {
+        job_fail(r->job, "cannot read the settings of %s: %s", PQdb(catalog), SQL_ERROR(catalog));
+        return NULL;
+    }
+    conn = owner_connect(r, PQdb(catalog));
     if (conn != NULL) {
+        owner_apply(conn, settings);
         PQclear(sql_try(conn, SQL_WORDS("SET client_connection_check_interval = '500ms'")));
         PQclear(sql_try(conn, SQL_WORDS("SET track_activities = on")));
     }
     return conn;
 }
 
-/* REINDEX runs an index's functions as the table's owner, with restricted rights. The smallest indexes go first, so
- * that --max-pause leaves few. Returns false, with the job's error, if the session is lost. */
+/* REINDEX runs an index's functions as the table's owner, with restricted rights, but with the session's settings. So
+ * each owner gets a session. The smallest indexes go first, so that --max-pause leaves few. Returns false, with the
+ * job's error, if a session is lost. */
 static bool rebuild_in(struct report *r, const char *database, unsigned *rebuilt)
 {
-    static const char sql[] = "SELECT 'REINDEX INDEX ' || c.oid::regclass, " NAME " " MARKED
+    static const char sql[] = "SELECT 'REINDEX INDEX ' || c.oid::regclass, " NAME ", relowner " MARKED
                               " ORDER BY pg_relation_size(c.oid), c.oid";
-    conn_auto *conn = connect_for_reindex(r, database);
+    conn_auto *catalog = owner_connect(r, database);
     result_auto *indexes = NULL;
+    conn_auto *conn = NULL;
+    const char *owner = ""; /* whose settings `conn` has */
 
-    if (conn == NULL)
+    if (catalog == NULL)
         return false;
-    indexes = sql_try(conn, SQL_WORDS(sql));
-    for (int i = 0; i < PQntuples(indexes) && PQstatus(conn) == CONNECTION_OK; i++) {
+    indexes = sql_try(catalog, SQL_WORDS(sql));
+    for (int i = 0; i < PQntuples(indexes); i++) {
         const char *name = result_text(indexes, i, 1);
         result_auto *result = NULL;
 
+        if (conn == NULL || !same_text(owner, result_text(indexes, i, 2))) {
+            owner = result_text(indexes, i, 2);
+            PQfinish(conn);
+            conn = connect_for_reindex(r, catalog, owner);
+            if (conn == NULL)
+                return false;
+        }
         if (PQsendQueryParams(conn, result_text(indexes, i, 0), 0, NULL, NULL, NULL, NULL, 0) &&
             !await_reindex(r, conn, name)) {
             PQfinish(conn);
-            conn = connect_for_reindex(r, database);
-            if (conn == NULL)
-                return false;
+            conn = NULL;
             continue;
         }
         result = PQgetResult(conn);
         PQclear(PQgetResult(conn));
+        if (PQstatus(conn) != CONNECTION_OK) {
+            job_fail(r->job, "cannot rebuild the index %s: %s", name, SQL_ERROR(conn));
+            return false;
+        }
         if (result_ok(result))
             (*rebuilt)++;
         else
             report_failure(r, name, result);
     }
-    if (result_ok(indexes) && PQstatus(conn) == CONNECTION_OK)
-        return true;
-    job_fail(r->job, "cannot rebuild the indexes of %s: %s", database, SQL_ERROR(conn));
-    return false;
+    if (!result_ok(indexes))
+        job_fail(r->job, "cannot list the indexes of %s: %s", database, SQL_ERROR(catalog));
+    return result_ok(indexes);
 }
 
-/* The result's `pause_s` is how long the job took. */
+/* The result's `pause_s` is how long the job took. The indexes are marked already, unless release 0.9.0 has converted
+ * the data. */
 json_t *job_upgrade_reindex(struct backup_job *job)
 {
     uint64_t began_ms = monotonic_ms();
@@ -311,7 +367,7 @@ json_t *job_upgrade_reindex(struct backup_job *job)
 
     report_init(&r, job);
     job_progress("looking for indexes to rebuild");
-    if (!report_connect(&r) || !mark(&r))
+    if (!report_connect(&r) || !indexes_mark(&r))
         return job_fail(job, "%s", r.found.refused);
     databases = report_values_everywhere(&r, "SELECT current_database() " MARKED " LIMIT 1");
     EACH_KEY(databases, database) {

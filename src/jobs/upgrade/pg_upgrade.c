@@ -116,6 +116,24 @@ static int run(struct member_upgrade *m, const char *hba)
     return m->io.err;
 }
 
+/* Completes the new catalogs before any member has them, so that no client ever sees them incomplete, whatever happens
+ * after the commit. A table that was partitioned since the check still cancels the upgrade. This reads no table's rows,
+ * and so writes nothing to the files that both versions share. */
+static int complete_catalogs(struct member_upgrade *m)
+{
+    struct backup_job job = *m->job;
+    struct report r;
+
+    report_init(&r, &job);
+    job.login = scratch_login(&r);
+    if (scratch_start(&r)) {
+        (void)(report_connect(&r) && indexes_check_partitions(&r) && indexes_mark(&r) && role_settings_restore(&r));
+        PQfinish(r.conn);
+        (void)scratch_stop(&r);
+    }
+    return r.found.refused != NULL ? member_fail(m, r.found.refused) : 0;
+}
+
 int pg_upgrade_run(struct member_upgrade *m)
 {
     /* initdb's files trust everyone. The script would delete the data directory, whose path stays. */
@@ -130,7 +148,7 @@ int pg_upgrade_run(struct member_upgrade *m)
     }
     path_join(path, m->paths.work, "pg_hba.conf");
     if (m->io.err != 0 || write_atomically(&m->io, path, "local all all trust\n", 0600, false) != 0 ||
-        run(m, path) != 0)
+        run(m, path) != 0 || complete_catalogs(m) != 0)
         return m->io.err;
     for (size_t i = 0; i < sizeof(unwanted) / sizeof(unwanted[0]); i++) {
         if (file_unlink(&m->io, path_join(path, m->paths.work, unwanted[i])) != 0)

@@ -66,8 +66,6 @@ static void check_losses(struct report *r)
          "SELECT slot_name FROM pg_replication_slots WHERE plugin IS NULL AND NOT temporary"},
         {"pg_upgrade loses these replication origins; note their positions, and create them again afterwards",
          "SELECT roname FROM pg_replication_origin WHERE roname !~ '^pg_[0-9]'"},
-        {"pg_upgrade loses what ALTER ROLE ALL has set; set it again afterwards",
-         "SELECT split_part(unnest(setconfig), '=', 1) FROM pg_db_role_setting WHERE setrole = 0 AND setdatabase = 0"},
         {"pg_upgrade loses the times of earlier commits",
          "SELECT name FROM pg_settings WHERE name = 'track_commit_timestamp' AND setting = 'on'"}};
     const json_t *members = json_object_get(r->job->host, "members");
@@ -270,9 +268,12 @@ json_t *job_upgrade_rehearse(struct backup_job *job)
     check_obstacles(&r);
     check_locks(&r);
     r.found.other_icu = indexes_other_icu(&r);
+    (void)indexes_check_partitions(&r);
+    indexes_check(&r);
     reindex_s = indexes_announce(&r);
     r.found.libraries = report_values_everywhere(&r, LIBRARIES);
     if (scratch_create(&r, false) && run_check(&r) && scratch_start(&r)) {
+        role_settings_check(&r);
         began_ms = monotonic_ms();
         if (rehearse_schema(&r, &untried_ms)) { /* pg_upgrade also syncs, analyzes and freezes: up to as much again */
             r.found.pause_s = FIXED_PAUSE_S + reindex_s + 2 * (monotonic_ms() - began_ms + untried_ms) / 1000;
@@ -280,16 +281,18 @@ json_t *job_upgrade_rehearse(struct backup_job *job)
                         untried_ms > 0 ? "the rest of the schema" : "the schema", r.to, (unsigned)r.found.pause_s);
             if (2 * r.found.pause_s >= POOLER_WAIT_S)
                 report_line(&r, "risk", "PgBouncer fails clients that wait longer than its query_wait_timeout");
+            stems_check(&r);
         }
         (void)scratch_stop(&r);
     }
     if (r.found.refused != NULL || !upgrade_job_of(job->arguments).keep || !scratch_create(&r, true))
         (void)scratch_remove(&r);
+    role_settings_save(&r);
     return upgrade_result_json(r.found);
 }
 
 /* Writes a checkpoint (on a standby, a restartpoint) to shorten the shutdown. Slots, subscriptions and the primary's
- * indexes are checked again, since they may have changed while the operator was asked. */
+ * indexes and settings are read again, since they may have changed while the operator was asked. */
 json_t *job_upgrade_checkpoint(struct backup_job *job)
 {
     struct report r;
@@ -299,9 +302,10 @@ json_t *job_upgrade_checkpoint(struct backup_job *job)
     if (!report_connect(&r) || report_values(&r, "CHECKPOINT") == NULL)
         return job_fail(job, "%s", r.found.refused);
     check_replication(&r);
-    r.found.other_icu = upgrade_job_of(job->arguments).other_icu;
-    if (r.to != 0) /* only the primary is told the version */
+    if (r.to != 0) { /* only the primary is told the version */
         (void)indexes_announce(&r);
+        role_settings_save(&r);
+    }
     return upgrade_result_json(r.found);
 }
 

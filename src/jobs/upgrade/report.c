@@ -47,6 +47,7 @@ const char *upgrade_old_bin_dir(const struct backup_job *job)
 void report_init(struct report *r, struct backup_job *job)
 {
     *r = (struct report){.job = job, .to = (unsigned)upgrade_job_of(job->arguments).to, .found.lines = json_array()};
+    r->found.other_icu = upgrade_job_of(job->arguments).other_icu;
     upgrade_paths(job->data_dir, &r->paths);
     copy_for_job(job, &r->programs);
     r->programs.bin_dir = upgrade_new_bin_dir(job);
@@ -139,7 +140,7 @@ bool report_connect(struct report *r)
         "FROM pg_database d WHERE datname = 'template0'";
     json_t *row;
 
-    r->conn = job_connect(r->job);
+    r->conn = job_connect_to(r->job, r->job->login, NULL);
     if (r->conn == NULL)
         return report_refuse(r, "%s", r->job->repository.errmsg);
     row = report_values(r, sql);

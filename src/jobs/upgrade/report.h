@@ -54,8 +54,34 @@ bool indexes_other_icu(const struct report *r); /* on the old version: the new o
 uint64_t indexes_room(struct report *r);
 /* Likewise: names the stale indexes in a line and in found.stale_indexes. Returns the seconds that they may take. */
 uint64_t indexes_announce(struct report *r);
-/* On the new version: names those that have not been rebuilt, in the same two places. */
+/* Likewise: refuses the indexes that are known not to survive the upgrade. */
+void indexes_check(struct report *r);
+/* On either version: refuses the tables whose rows the new one may look for in other partitions. */
+bool indexes_check_partitions(struct report *r);
+/* On the new version, while it has no clients: marks the stale indexes, and makes them invalid. */
+bool indexes_mark(struct report *r);
+/* On the new version: names those that have not been rebuilt, in a line and in found.stale_indexes. */
 bool indexes_report_stale(struct report *r);
+
+/* ---- keys.c ---- */
+
+/* On the old version: refuses the indexes that a rebuild would fail on, or fill with other keys. The query `stale`
+ * gives the OIDs of those to try, in the database of `conn`, which is of owner_connect(). */
+void keys_check(struct report *r, PGconn *conn, const char *stale);
+
+/* ---- role_settings.c: those of ALTER ROLE ALL, which pg_upgrade leaves out ---- */
+
+/* Refuses those that the running scratch server does not accept. */
+void role_settings_check(struct report *r);
+/* On the old version: stores them in paths.work, if the rehearsal has left that. */
+void role_settings_save(struct report *r);
+/* Makes the stored ones in the converted data, on which the scratch server runs. */
+bool role_settings_restore(struct report *r);
+
+/* ---- stems.c ---- */
+
+/* Names the stored tsvector columns whose words the running scratch server stems differently. It has the schema. */
+void stems_check(struct report *r);
 
 /* ---- scratch.c ---- */
 
@@ -63,6 +89,8 @@ bool indexes_report_stale(struct report *r);
 bool scratch_create(struct report *r, bool sync);
 /* The scratch server archives nothing, runs no workers, and listens only on a socket in paths.work. */
 bool scratch_start(struct report *r);
+/* By libpq's keywords, like job->login. A new object. */
+json_t *scratch_login(const struct report *r);
 bool scratch_stop(struct report *r);
 bool scratch_remove(struct report *r);
 

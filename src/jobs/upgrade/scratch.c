@@ -1,5 +1,6 @@
 /* Creates, starts and removes an empty cluster of the new major version, at the place of the new data directory. The
- * upgrade's checks try libraries and the schema in it, and pg_upgrade needs one as its target. */
+ * upgrade's checks try libraries and the schema in it, and pg_upgrade needs one as its target. The conversion starts
+ * it once more afterwards, to complete its catalogs. */
 
 #include "report.h"
 
@@ -7,6 +8,7 @@
 #include "jobs/common/job.h"
 #include "os/child.h"
 #include "os/fs.h"
+#include "os/session.h"
 #include "pgdata/files/upgrade_files.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
@@ -95,6 +97,17 @@ bool scratch_start(struct report *r)
     log = file_read(path, NULL);
     return report_refuse(r, "PostgreSQL %u does not start with this shared_preload_libraries: %s", r->to,
                          report_complaint(log != NULL ? log : buf_cstr(&r->output)));
+}
+
+/* Like pg_upgrade's sessions, these load no library that a database or role names. */
+json_t *scratch_login(const struct report *r)
+{
+    const char *user = r->facts != NULL ? member_text(r->facts, "user") : upgrade_job_of(r->job->arguments).user;
+    char options[SESSION_OPTIONS_LEN];
+
+    session_options(SESSION_SUPERUSER, r->to, "-c session_preload_libraries= -c local_preload_libraries=", options);
+    return json_pack("{s:s, s:s, s:s, s:s, s:s}", "host", r->paths.work, "port", SCRATCH_PORT, "dbname", "template1",
+                     "user", user, "options", options);
 }
 
 bool scratch_stop(struct report *r)

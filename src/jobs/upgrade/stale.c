@@ -37,17 +37,35 @@ static const char suspects[] =
     " AND typname NOT IN ('bytea', 'macaddr', 'macaddr8', 'pg_lsn', 'tid', 'tsquery', 'tsvector', 'uuid', 'xid8')"
     " AND (100 = ANY (sorting) OR (typname = 'jsonpath' AND 100 = ANY (casing)))), ";
 
-/* `tree` has the expressions and the WHERE clause as PostgreSQL stores them, and `source` as SQL. Partitions by
- * list or hash do not depend on the order of a column's values. */
+/* The partitioned tables that may have rows outside a default partition. A stale one stops the upgrade, so it gets more
+ * trust than an index. Lists and hashes do not depend on the order of values. The calls that are `harmless` are taken
+ * out of its expression: some that ignore their collation, and those of other people's functions whose source names
+ * nothing that changes. The latter still count if they get text in a collation that changes. */
+static const char partitioned[] =
+    "harmless(call) AS ("
+    " SELECT format(':(op)?funcid %s [^{]*:inputcollid [0-9]+', oid) FROM pg_proc WHERE oid < 16384"
+    " AND proname IN ('left', 'right', 'substr', 'split_part', 'md5', 'hashtext', 'textcat', 'length',"
+    "  'json_object_field_text', 'jsonb_object_field_text')"
+    " UNION ALL SELECT format(':(op)?funcid %s ', p.oid) FROM pg_proc p WHERE p.oid >= 16384 AND prokind = 'f'"
+    " AND EXISTS (SELECT FROM pg_depend"
+    "  WHERE (classid, refclassid, refobjid) = ('pg_class'::regclass, p.tableoid, p.oid)"
+    "  AND objid IN (SELECT partrelid FROM pg_partitioned_table))"
+    " AND concat(prosrc, to_jsonb(p)->>'prosqlbody') !~* 'unaccent|to_ts|ts_lexize|normaliz|lower|upper|:funcid'), "
+    "partitioned AS ("
+    " SELECT partrelid, partattrs::int2[], partclass::oid[], ARRAY(SELECT oid FROM pg_collation"
+    "  WHERE oid = ANY (partcollation::oid[]) AND (partstrat = 'r' OR NOT collisdeterministic)) AS collations,"
+    " regexp_replace(concat(partexprs), (SELECT string_agg(call, '|') FROM harmless), '', 'g'),"
+    " pg_get_expr(partexprs, partrelid) FROM pg_partitioned_table"
+    " WHERE EXISTS (SELECT FROM pg_inherits WHERE inhparent = partrelid AND inhrelid <> partdefid)"
+    " AND (partstrat = 'r' OR partexprs IS NOT NULL OR (partstrat = 'h' AND 16384 <= ANY (partclass::oid[]))"
+    "  OR partcollation::oid[] && ARRAY(SELECT oid FROM pg_collation WHERE NOT collisdeterministic))), ";
+
+/* `tree` has the expressions and the WHERE clause as PostgreSQL stores them, and `source` as SQL. */
 static const char keys[] =
     "keys(oid, relation, columns, classes, collations, tree, source) AS ("
     " SELECT indexrelid, indrelid, indkey::int2[], indclass::oid[], indcollation::oid[], concat(indexprs, indpred),"
     " concat(pg_get_expr(indexprs, indrelid), ' ', pg_get_expr(indpred, indrelid))"
-    " FROM pg_index WHERE indexrelid >= 16384"
-    " UNION ALL SELECT partrelid, partrelid, partattrs::int2[], partclass::oid[], partcollation::oid[],"
-    " concat(partexprs), pg_get_expr(partexprs, partrelid) FROM pg_partitioned_table"
-    " WHERE partstrat = 'r' OR partexprs IS NOT NULL"
-    " OR partcollation::oid[] && ARRAY(SELECT oid FROM pg_collation WHERE NOT collisdeterministic)), ";
+    " FROM pg_index WHERE indexrelid >= 16384 UNION ALL SELECT partrelid, * FROM partitioned), ";
 
 /* The types of the key columns, and all that occur in an expression. GIN compares the parts of a jsonb as bytes. */
 static const char key_types[] =
@@ -83,5 +101,5 @@ static const char stale[] =
 void stale_define(struct buf *sql, bool other_icu, unsigned to)
 {
     buf_printf(sql, "WITH RECURSIVE given(other_icu, major) AS (VALUES (%s, %u)), ", other_icu ? "true" : "false", to);
-    buf_printf(sql, "%s%s%s%s%s%s", changed, suspects, keys, key_types, parts, stale);
+    buf_printf(sql, "%s%s%s%s%s%s%s", changed, suspects, partitioned, keys, key_types, parts, stale);
 }

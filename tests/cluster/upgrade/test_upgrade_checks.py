@@ -207,7 +207,9 @@ def test_schema_that_pg_upgrades_check_passes(make_member):
     member.sql("alter database postgres reset all", "create table t (a regproc)")
     assert "public.t.a" in member.lines("rehearse", "refused")
     member.sql("drop table t", "alter role all set work_mem = '9MB'")
-    assert "ALTER ROLE ALL has set; set it again afterwards: work_mem" in member.lines("rehearse", "risk")
+    assert member.lines("rehearse", "risk") == ""
+    member.sql("alter role all set force_parallel_mode = on")
+    assert member.lines("rehearse", "refused").endswith("`ALTER ROLE ALL RESET force_parallel_mode`")
 
 
 @pytest.mark.parametrize("old", [15, 17])
@@ -349,10 +351,9 @@ def test_indexes_of_another_icu(make_member):
     member.sql('create table t (a text collate "de-x-icu" primary key, b text unique)')
     result = member.job("rehearse")
     assert result["other_icu"] and result["stale_indexes"] == "public.t_pkey in postgres"
-    assert "stale_indexes" not in member.job("analyze")
-    assert member.job("analyze", other_icu=True)["stale_indexes"] == "public.t_pkey in postgres"
+    assert member.job("reindex")["lines"] == []
     assert member.job("reindex", other_icu=True)["lines"] == [{"level": "ok", "text": "1 index(es) are rebuilt"}]
-    assert "stale_indexes" not in member.job("analyze", other_icu=True), "the new file was marked too"
+    assert member.job("reindex", other_icu=True)["lines"] == [], "the new file was marked too"
 
 
 def test_which_indexes_are_stale(make_member):
@@ -370,6 +371,14 @@ def marked(member):
     """The names of the indexes that a job has marked as stale."""
     return {name for name, in query(member.dsn(), "select relname from pg_class where relfilenode = "
                                                   "any (current_setting('pgquorum.reindex', true)::oid[])")}
+
+
+def rebuilt(member, **arguments):
+    """Runs the rebuild, and returns the names of the indexes that it has given new files."""
+    files = "select relname, relfilenode from pg_class where relkind = 'i'"
+    before = set(query(member.dsn(), files))
+    member.job("reindex", **arguments)
+    return {name for name, _ in set(query(member.dsn(), files)) - before}
 
 
 @pytest.mark.parametrize("options, other_icu, expected", [
@@ -405,8 +414,8 @@ def test_types_that_compare_text_inside(make_member, options, other_icu, expecte
             indexes[kind].append(f"({kind}_{n})")
     statements = {f"{kind} {definition}": definition for kind in indexes for definition in indexes[kind]}
     member.sql(*(f'create index "{name}" on t {definition}' for name, definition in statements.items()))
-    member.job("analyze", other_icu=other_icu)
-    assert marked(member) == {name for name in statements if name.split()[0] in {"always", *expected}}
+    wanted = {name for name in statements if name.split()[0] in {"always", *expected}}
+    assert rebuilt(member, other_icu=other_icu) == wanted
 
 
 def test_stemmers_and_unaccent_change_with_any_provider(make_member):
@@ -415,8 +424,7 @@ def test_stemmers_and_unaccent_change_with_any_provider(make_member):
                "create function plain(a text) returns text immutable language sql as 'select public.unaccent(a)'",
                "create index words on t using gin (to_tsvector('german', a))", "create index plain on t (plain(a))",
                "alter database postgres set quote_all_identifiers = on")
-    member.job("analyze")
-    assert marked(member) == {"words", "plain"}
+    assert rebuilt(member) == {"words", "plain"}
 
 
 def test_the_estimate_counts_toast_and_computed_keys(make_member):
@@ -447,7 +455,6 @@ def test_the_version_of_icu_is_refreshed_where_nothing_is_left_of_the_old_one(ma
     member = make_member(17, 18, "--locale-provider=icu", "--icu-locale=en", "--encoding=UTF8")
     table = "create table t (a text primary key)"
     databases = {"empty": "select", "rebuilt": table, "listed": f"{table} partition by list (a)",
-                 "ranged": f"{table} partition by range (a)",
                  "failed": "create table t as select 'a' as a from generate_series(1, 2); create index i on t (a); "
                            "update pg_index set indisunique = true where indexrelid = 'i'::regclass"}
     for name, schema in databases.items():
@@ -462,10 +469,157 @@ def test_the_version_of_icu_is_refreshed_where_nothing_is_left_of_the_old_one(ma
                "select 'default' from pg_database where datname = current_database() and datcollversion = '1'")
         return {what for what, in query(member.dsn(dbname=name), sql)}
 
-    everything = {"default", "own", "of_libc"}
-    said = member.job("analyze", other_icu=True)["lines"][0]["text"]
-    assert "1 table(s) are partitioned" in said and said.endswith("public.t in ranged")
-    assert (outdated("empty"), outdated("rebuilt")) == ({"of_libc"}, everything)
     member.job("reindex", other_icu=True)
     assert {name: outdated(name) for name in databases} == {
-        "empty": {"of_libc"}, "rebuilt": {"of_libc"}, "listed": {"of_libc"}, "ranged": everything, "failed": everything}
+        "empty": {"of_libc"}, "rebuilt": {"of_libc"}, "listed": {"of_libc"}, "failed": {"default", "own", "of_libc"}}
+
+
+DAY = "create function day(text) returns date immutable language sql as 'select $1::date'"
+INVOICES = "create table invoices as select format('%s/02/2027', 1 + n % 12) as field from generate_series(1, 120) n"
+BY_DAY = ("set enable_seqscan = off", "select count(*) from invoices where day(field) = '2027-02-03'")
+
+
+def as_clerk(member, *statements):
+    return query(member.dsn(user="clerk"), *statements)
+
+
+def hire_clerk(member):
+    member.sql("create role clerk login", "grant create on schema public to clerk")
+
+
+@pytest.mark.parametrize("scope", ["system", "role all", "database postgres", "role clerk",
+                                   "role clerk in database postgres"])
+def test_a_rebuild_has_the_settings_of_the_owner(make_member, scope):
+    """Our own role's settings do not count, nor do those that would hinder the rebuild."""
+    member = make_member(17, 18)
+    hire_clerk(member)
+    member.sql(f"alter {scope} set datestyle = 'ISO, DMY'", "alter role postgres set datestyle = 'ISO, YMD'",
+               "alter role postgres set timezone = 'Asia/Tokyo'", "select pg_reload_conf()")
+    wait_for(lambda: as_clerk(member, "show datestyle") == [("ISO, DMY",)], "the setting")
+    as_clerk(member, DAY, INVOICES, "create index by_day on invoices (day(field))",
+             "create function shown(text) returns text immutable language sql as "
+             "$$ select ($1 || ' 12:00+00')::timestamptz::text $$", "create index by_text on invoices (shown(field))")
+    member.sql("alter role clerk set default_transaction_read_only = on")
+    assert "2 index(es) could miss rows" in member.lines("rehearse", "risk")
+    assert rebuilt(member) == {"by_day", "by_text"}
+    assert as_clerk(member, *BY_DAY) == [(10,)]
+    assert as_clerk(member, "set enable_seqscan = off",
+                    "select count(*) from invoices where shown(field) = shown('3/02/2027')") == [(10,)]
+
+
+def test_a_function_that_needs_the_search_path(make_member):
+    """Until PostgreSQL 16 the rebuild has the owner's. For a later one the check refuses, and its advice works."""
+    member = make_member(13, 15, "--encoding=UTF8")
+    hire_clerk(member)
+    member.sql("create schema tools", "grant usage on schema tools to clerk", "create extension unaccent schema tools",
+               "create extension citext schema tools", "alter role clerk set search_path = public, tools")
+    as_clerk(member, "create table t as select 'Zoë' as a, 'Zoe'::citext as b",
+             "create function plain(text) returns text immutable language plpgsql as 'begin return unaccent($1); end'",
+             "create function is_zoe(citext) returns bool immutable language plpgsql as "
+             "$$ begin return $1 = 'zoe'; end $$",
+             "create index fails on t (plain(a))", "create index differs on t (a) where is_zoe(b)")
+    assert "2 index(es) could miss rows" in member.lines("rehearse", "risk")
+    assert rebuilt(member) == {"fails", "differs"}
+    assert as_clerk(member, "set enable_seqscan = off", "select a from t where is_zoe(b)") == [("Zoë",)]
+
+    member.new = 18
+    advice = [line.split("run: ")[1] for line in member.lines("rehearse", "refused").splitlines()]
+    assert len(advice) == 2, advice
+    as_clerk(member, *advice)
+    assert "2 index(es) could miss rows" in member.lines("rehearse", "risk")
+
+
+def test_keys_that_depend_on_who_writes_are_refused(make_member):
+    """A role that only reads is no obstacle, nor is a writer's setting that leaves the keys alone."""
+    member = make_member(17, 18)
+    hire_clerk(member)
+    as_clerk(member, DAY, INVOICES, "create index by_day on invoices (day(field))")
+    member.sql("create role app login", "alter role app set datestyle = 'ISO, DMY'", "grant select on invoices to app",
+               "create role batch login", "alter role batch set datestyle = 'SQL, MDY'",
+               "grant all on invoices to batch")
+    assert "1 index(es) could miss rows" in member.lines("rehearse", "risk")
+    member.sql("grant insert on invoices to app")
+    assert "ALTER FUNCTION public.day(text) SET NAME = VALUE;" in member.lines("rehearse", "refused")
+    as_clerk(member, "set datestyle = 'ISO, DMY'", "insert into invoices values ('13/02/2027')")
+    said = member.lines("rehearse", "refused")
+    assert "fails for the table's owner (SQLSTATE 22008)" in said and "13/02" not in said
+    as_clerk(member, "alter function day set datestyle = 'ISO, DMY'")
+    assert "1 index(es) could miss rows" in member.lines("rehearse", "risk")
+
+
+def test_the_owners_functions_get_only_the_rights_of_reindex(make_member):
+    """Each call counts in a sequence, which no rollback resets. `upper(varchar)` would fit better than PostgreSQL's."""
+    member = make_member(13, 15)
+    hire_clerk(member)
+    member.sql("create table own as select 'a'::varchar as a",
+               "create function loud(varchar) returns text immutable language plpgsql as 'begin return upper($1); end'",
+               "create index on own (loud(a))")
+    as_clerk(member, "create sequence restricted", "create sequence free",
+             """create function note() returns void language plpgsql as $$ begin
+                    begin set local role none; exception when insufficient_privilege then
+                        perform nextval(case current_user when 'clerk' then 'public.restricted' else 'public.free' end);
+                        return;
+                    end;
+                    perform nextval('public.free');
+                end $$""",
+             "create function noted(text) returns text immutable language plpgsql as "
+             "'begin perform public.note(); return $1; end'",
+             "create function upper(varchar) returns text immutable language sql as 'select public.noted($1)'",
+             "create table t as select 'a' as a, ''::tsvector as v", "create index on t (noted(a), noted('constant'))")
+    for job in ("rehearse", "reindex"):
+        as_clerk(member, "alter sequence restricted restart", "alter sequence free restart")
+        assert "refused" not in member.job(job)
+        assert as_clerk(member, "select r.is_called, f.is_called from restricted r, free f") == [(True, False)], job
+
+
+def test_an_index_that_is_left_invalid_stops_the_next_upgrade(make_member):
+    member = make_member(17, 18)
+    member.sql(DAY, INVOICES, "create index by_day on invoices (day(field))",
+               "update pg_index set indisunique = true where indexrelid = 'by_day'::regclass")
+    assert rebuilt(member) == set()
+    assert "pg_upgrade would drop" in member.lines("rehearse", "refused")
+    member.sql("delete from invoices", "reindex index by_day")
+    assert "1 index(es) could miss rows" in member.lines("rehearse", "risk")
+
+
+def test_which_partitions_are_refused(make_member):
+    member = make_member(17, 18, "--locale-provider=builtin", "--builtin-locale=C.UTF-8", "--encoding=UTF8")
+    bounds = {"range": "from (minvalue) to (maxvalue)", "list": "in (null)", "hash": "with (modulus 1, remainder 0)"}
+    affected = ["list (lower(a))", "range (upper(left(a, 1)))", "hash (mail)", "range (mail)", "list (own(a))",
+                'list (plain(a collate "C"))']
+    others = ["range (a)", "hash (a)", "list (mail)", "list (left(a, 2))", "list ((doc->>'tenant'))", "range (own(n))",
+              'list (own(a collate "C"))', "range (n)"]
+    member.sql("create extension citext", "create extension unaccent",
+               "create function own(anyelement) returns anyelement immutable language plpgsql as "
+               "'begin return $1; end'",
+               "create function plain(text) returns text immutable language plpgsql as "
+               "'begin return public.unaccent($1); end'",
+               "create table all_in_one (a text) partition by list (lower(a))",
+               "create table rest partition of all_in_one default")
+    for n, key in enumerate(affected + others):
+        member.sql(f"create table t{n} (a text, n int, mail citext, doc jsonb) partition by {key}",
+                   f"create table p{n} partition of t{n} for values {bounds[key.split()[0]]}")
+    said = member.lines("rehearse", "refused")
+    assert set(re.findall(r"public\.(\w+)", said)) == {f"t{n}" for n in range(len(affected))}, said
+
+
+def test_stored_vectors_that_are_stemmed_differently_are_named(make_member):
+    """The German stemmer of PostgreSQL 18 reads "ue" as an umlaut."""
+    member = make_member(17, 18, "--encoding=UTF8")
+    rows = "values ('Die Mueller haben schoene Haeuser in den Bergen')"
+    member.sql("create table generated (a text, v tsvector generated always as (to_tsvector('german', a)) stored) "
+               "partition by hash (a)",
+               "create table part partition of generated for values with (modulus 1, remainder 0)",
+               "create table triggered (a text, v tsvector)",
+               "create trigger fill before insert or update on triggered for each row "
+               "execute function tsvector_update_trigger(v, 'pg_catalog.german', a)",
+               "create table unchanged (a text, v tsvector generated always as (to_tsvector('simple', a)) stored)",
+               *(f"insert into {table} {rows}" for table in ("generated", "triggered", "unchanged")),
+               "create table filled as select a, to_tsvector('german', a) as v from unchanged",
+               "create table english as select a, to_tsvector('english', a) as v from (values ('Queues of cars')) t(a)",
+               "create materialized view seen as select a, to_tsvector('german', a) as v from unchanged")
+    assert member.lines("rehearse", "risk").splitlines()[1:] == [
+        "public.filled.v in postgres: UPDATE public.filled SET v = ...; -- as your application computes it",
+        "public.generated.v in postgres: UPDATE public.generated SET a = a;",
+        "public.seen.v in postgres: REFRESH MATERIALIZED VIEW public.seen;",
+        "public.triggered.v in postgres: UPDATE public.triggered SET a = a;"]

@@ -1,15 +1,19 @@
 """Indexes that would miss rows after a major upgrade are rebuilt before clients return."""
 
 import contextlib
+import re
 import threading
 from pathlib import Path
 
 import psycopg2
 import pytest
 
+from lab.cluster import ROOT
 from lab.features.findings import gone_everywhere, seen_everywhere
 from lab.features.major_upgrade import (assert_version, major_running, old_cluster, record, refused, to, upgrade,
                                         upgrade_in_background)
+from lab.host import init_cluster
+from lab.plain_postgres import bin_dir
 from lab.postgres_versions import programs_of
 from lab.processes import PATIENCE, environment, run, wait_for
 from lab.sql import query
@@ -122,6 +126,75 @@ def test_a_key_of_citext_finds_its_rows_and_refuses_duplicates(make_cluster):
         as_clerk(node, f"insert into users values ({CAPITAL} || 7)")
 
 
+def test_settings_and_stems_keep_their_meaning(make_cluster):
+    """The index reads dates by a DateStyle of ALTER ROLE ALL, which pg_upgrade leaves out."""
+    cluster = open_shop(old_cluster(make_cluster, 17, size=2))
+    primary = cluster.primary()
+    primary.sql("alter role all set datestyle = 'ISO, DMY'")
+    primary.sql('alter role all set search_path = "$user", public, "a, b"')
+    as_clerk(primary, "create function day(text) returns date immutable language sql as 'select $1::date'",
+             "create table invoices (field text, name text default 'Mueller', words tsvector)",
+             "create trigger fill before insert or update on invoices for each row "
+             "execute function tsvector_update_trigger(words, 'pg_catalog.german', name)",
+             "create table letters (name text, "
+             "words tsvector generated always as (to_tsvector('german', name)) stored)",
+             "insert into letters values ('Mueller')",
+             "insert into invoices select format('%s/02/2027', n) from generate_series(1, 28) n",
+             "create index on invoices (day(field))")
+    said = upgrade(cluster, *to(18), "--no-keeper", "--yes").stdout
+    assert "2 index(es) are rebuilt" in said and "the statistics are rebuilt" in said, said
+    assert_rebuilt(cluster.nodes)
+    for node in cluster.nodes:
+        assert as_clerk(node, "show search_path") == [('"$user", public, "a, b"',)]
+        assert as_clerk(node, "set enable_seqscan = off",
+                        "select field from invoices where day(field) = '2027-02-03'") == [("3/02/2027",)]
+    for table, rows in (("invoices", 28), ("letters", 1)):
+        search = f"select count(*) from {table} where words @@ to_tsquery('german', 'Mueller')"
+        statement = re.search(f"public.{table}.words in shop: (.*)", said.split("Stopping the primary")[0])[1]
+        assert (as_clerk(primary, search), as_clerk(primary, statement, search)) == ([(0,)], [(rows,)])
+
+
+def test_partitions_by_text_are_refused_and_the_manual_leads_on(make_cluster):
+    """It begins with the system's PostgreSQL, for its ICU. Later ones sort some of these characters differently."""
+    libraries = [run(["ldd", f"{programs}/postgres"]).stdout for programs in (bin_dir(), programs_of(18))]
+    if len({re.search(r"libicuuc\S*", listed)[0] for listed in libraries}) == 1:
+        pytest.skip("both versions use the same ICU")
+    cluster = init_cluster(make_cluster, size=1)
+    (node,) = cluster.nodes
+    node.sql("create role clerk login password 'secret'")
+    node.sql("create database shop owner clerk template template0 locale_provider icu icu_locale 'de-DE'")
+    as_clerk(node, "create table customers (name text primary key) partition by range (name)",
+             "create table early partition of customers for values from (minvalue) to ('m')",
+             "create table late partition of customers for values from ('m') to (maxvalue)",
+             "insert into customers select chr(n) from generate_series(19968, 20100) n "
+             "union all select chr(n) from generate_series(129648, 129784) n")
+    started = node.value("select pg_postmaster_start_time()")
+    said = refused(cluster, *to(18), "--yes")
+    assert "public.customers in shop" in said and node.value("select pg_postmaster_start_time()") == started
+    assert "docs/major-upgrade.md#partitions-by-text" in said
+
+    section = Path(ROOT, "docs/major-upgrade.md").read_text().split("## Partitions by text")[1].split("\n## ")[0]
+    before, after = re.findall(r"```sql\n(.*?)```", section, re.S)
+    as_clerk(node, before)
+    upgrade(cluster, *to(18), "--yes")
+    as_clerk(node, after)
+    found = "select count(*) from customers a where (select count(*) from customers b where b.name = a.name || '') = 1"
+    assert as_clerk(node, found) == [(270,)]
+
+
+def test_a_table_that_is_partitioned_after_the_check_cancels_the_upgrade(make_cluster):
+    cluster = open_shop(old_cluster(make_cluster, 17, size=1))
+    (node,) = cluster.nodes
+    command = upgrade_in_background(cluster, node, *to(18))
+    wait_for(lambda: record(cluster).get("step") == "ready", "the question", 120)
+    as_clerk(node, "create table late (a text) partition by list (lower(a))",
+             "create table part partition of late for values in ('a')")
+    said = command.communicate("y\n", timeout=180 * PATIENCE)[0]
+    assert "public.late in shop" in said and "nothing was lost" in said, said
+    assert_version(cluster, 17)
+    assert as_clerk(node, *BY_INDEX) == [(1,)]
+
+
 def test_a_standby_admits_readers_once_it_has_replayed_the_rebuild(make_cluster):
     cluster = open_shop(old_cluster(make_cluster, 17, size=2), slow=True)
     primary, standby = cluster.primary(), cluster.standbys()[0]
@@ -182,6 +255,7 @@ def test_a_rebuild_that_hangs_ends_at_the_limit_of_the_pause(make_cluster):
     said = refused(cluster, *to(18), "--yes", "--max-pause", str(int(15 * PATIENCE)))
     assert "reached --max-pause" in said and "accept duplicates: public.slow in shop;" in said, said
     assert_rebuilt([node])
+    assert as_clerk(node, "select indisvalid from pg_index where indexrelid = 'slow'::regclass") == [(False,)]
     cluster.gate.touch()
     as_clerk(node, "set lock_timeout = '20s'", "insert into names values ('the table is not locked')")
     assert record(cluster)["state"] == "succeeded"
@@ -196,13 +270,14 @@ def test_an_index_that_cannot_be_rebuilt_is_named_and_stays_a_finding(make_clust
     assert "\u0264" not in said and all(wait_for(lambda: admits(node), "clients") for node in cluster.nodes)
 
     primary = cluster.switchover()
-    assert as_clerk(primary, *BY_INDEX) == [(0,)]
+    assert [as_clerk(node, *BY_INDEX) for node in cluster.nodes] == [[(1,)]] * 2, "the index has answered"
     seen_everywhere(primary, "reindex_needed", "risk", words='1 index(es) in database shop, such as public."By name"')
     (advice,) = (row["advice"] for row in primary.rest("/findings")[1]["findings"] if row["code"] == "reindex_needed")
     as_clerk(primary, f"delete from names where name = {SMALL} || 99")
     run([f"{programs_of(18)}/psql", "-X", "--set=ON_ERROR_STOP=1", primary.dsn(dbname="shop")],
         input=advice.split(": ", 1)[1], env=environment())
     assert as_clerk(primary, *BY_INDEX) == [(1,)]
+    assert as_clerk(primary, "select count(*) from pg_index where not indisvalid") == [(0,)]
     primary.sql("select pg_reload_conf()")
     gone_everywhere(primary, "reindex_needed")
 

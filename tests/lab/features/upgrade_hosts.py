@@ -178,6 +178,8 @@ class Site:
     def rehearse(self):
         run(["mkdir", "-m", "700", self.primary.work])
         self.primary.initdb(self.new, self.primary.work / "data")
+        socket = f"unix_socket_directories='{self.primary.work}'\n"
+        write(self.primary.work / "data/postgresql.conf", socket, append=True)
 
     def note_stop(self):
         high, low = self.primary.control("Latest checkpoint location").split("/")

@@ -41,8 +41,8 @@ def test_set_is_refused_with_the_command_that_works(make_cluster, major):
     node = cluster.settle()
 
     with step("the hint is the command"):
-        run_edit_config(cluster, hint(node, "/* a comment */ ALTER SYSTEM SET TimeZone TO 'Asia/Tokyo'"))
-        assert node.value("show timezone") == "Asia/Tokyo" and "Tokyo" not in auto_conf(node)
+        run_edit_config(cluster, hint(node, "/* a comment */ ALTER SYSTEM SET IntervalStyle TO 'iso_8601'"))
+        assert node.value("show intervalstyle") == "iso_8601" and "iso" not in auto_conf(node)
 
     with step("a value that may be a secret reaches no log"):
         assert hint(node, "alter system set pgrst.jwt_secret = 'hunter2'").endswith(" -p pgrst.jwt_secret=VALUE")

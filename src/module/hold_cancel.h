@@ -16,9 +16,9 @@
 #define MODULE_MANAGED_SET "pgquorum.manages_synchronous_set"
 /* Likewise, unless postgresql.allow_alter_system is set. So a server that has left pgquorum refuses nothing. */
 #define MODULE_REFUSES_ALTER_SYSTEM "pgquorum.refuses_alter_system"
-/* The module's hint and the agent's finding name the edit-config command that replaces ALTER SYSTEM. It shows a value only
- * if that is made of these characters, and if the parameter is not an extension's. Any other might be a secret, such as
- * a command or a connection string, or might need quotes. */
+/* The module's hint and the agent's finding name the edit-config command that replaces ALTER SYSTEM. It shows a value
+ * only if that is made of these characters, and if the parameter is not an extension's. Any other might be a secret,
+ * such as a command or a connection string, or might need quotes. */
 #define MODULE_PLAIN_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_./+-"
 #define MODULE_HIDDEN_VALUE "VALUE"
 

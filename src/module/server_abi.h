@@ -183,8 +183,8 @@ void CacheRegisterSyscacheCallback(int cache, void (*callback)(uintptr_t argumen
 /* From version 14 on it has a third argument. */
 extern void (*post_parse_analyze_hook)(void *state, const struct query *query);
 char *ExtractSetVariableArgs(struct set_variable *statement);
-/* Version 12 takes the place in the source at the start, and later ones at the finish. The module passes only NULL and 0
- * after the level, which suits both. */
+/* Version 12 takes the place in the source at the start, and later ones at the finish. The module passes only NULL and
+ * 0 after the level, which suits both. */
 bool errstart(int level, const char *file, int line, const char *function, const char *domain);
 void errfinish(const char *file, int line, const char *function);
 /* Each argument fits into a pointer, and the module only passes them on. Before version 14 there are seven. */

@@ -3,8 +3,8 @@
 #include "gate.h"
 #include "server_abi.h"
 
-/* The two codes also come with an error that a parallel worker or a foreign server has passed on. A process that has been
- * told to end can fail in another way first, and a timeout can end the wait at the gate. */
+/* The two codes also come with an error that a parallel worker or a foreign server has passed on. A process that has
+ * been told to end can fail in another way first, and a timeout can end the wait at the gate. */
 static bool is_caused_by_stop(void)
 {
     int code = geterrcode();

@@ -106,8 +106,8 @@ static void judge_altered(struct judgement *j, const struct judge_input *in, con
     }
     if (names[0] == '\0')
         return;
-    f = FINDING_ADD(j, altered_settings, member, member, names, seen < member_count(result, "count") ? ", and more" : "",
-                    options, member);
+    f = FINDING_ADD(j, altered_settings, member, member, names,
+                    seen < member_count(result, "count") ? ", and more" : "", options, member);
     if (postgresql_flag(NULL, in->forecast->view.dynconf->postgresql, "allow_alter_system"))
         f->level = FINDING_NOTE;
 }

@@ -1,5 +1,5 @@
-"""A setting that only one member has would end at a switchover. So ALTER SYSTEM SET is refused, and an existing value is a
-finding. So is a setting that ends crash safety, wherever it comes from."""
+"""A setting that only one member has would end at a switchover. So ALTER SYSTEM SET is refused, and an existing value
+is a finding. So is a setting that ends crash safety, wherever it comes from."""
 
 import re
 from pathlib import Path
@@ -9,7 +9,7 @@ import pytest
 
 from lab.features.canceled_commits import MAJORS
 from lab.features.configuration import configure, set_in_auto_conf
-from lab.features.findings import gone_everywhere, seen_everywhere
+from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.host import init_cluster
 from lab.postgres_versions import programs_of
 from lab.processes import wait_for
@@ -83,7 +83,7 @@ def test_a_members_own_values_are_findings(make_cluster):
 
     with step("a new cluster has none"):
         wait_for(lambda: cluster.cli("doctor", check=False).stdout.count("settings") >= 2, "both members' checks")
-        assert not {"altered_settings", "crash_unsafe"} & {row["code"] for row in primary.rest("/findings")[1]["findings"]}
+        assert not {"altered_settings", "crash_unsafe"} & {code for code, _, _ in in_api(primary)}
 
     with step("the advice moves the values to all members, but shows no secret and spreads no danger"):
         alter(timezone="Asia/Tokyo", work_mem="7MB", fsync="off", **{"pgrst.jwt_secret": "hunter2"})

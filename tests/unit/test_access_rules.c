@@ -1,6 +1,7 @@
 /* Rules of pg_hba.conf: reading those of a server that is adopted, and those that stand for the members. */
 
 #include "cli/setup/rules.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/pgdata/member_rules.h"
 
@@ -235,6 +236,55 @@ static void test_a_list_that_may_admit_the_members_is_stored(void **state)
     assert_string_equal(lock_out("host all all all reject", "{\"parameters\": {\"hba_file\": \"/own\"}}"), "");
 }
 
+/* `list` has its rules between semicolons. */
+static bool asks_for_scram(const char *list, const char *section, const char *host, const char *role)
+{
+    const struct config config = {0};
+    json_auto_t *dynamic = json_loads(section, 0, NULL);
+
+    json_object_set_new(dynamic, "pg_hba", json_array());
+    while (*list != '\0') {
+        size_t len = strcspn(list, ";");
+
+        json_array_append_new(json_object_get(dynamic, "pg_hba"), json_stringn(list, len));
+        list += len + strspn(list + len, ";");
+    }
+    return member_rules_ask_for_scram(&config, dynamic, host, "app", role);
+}
+
+#define SCRAM "hostssl all all 10.0.0.0/8 scram-sha-256"
+
+static void test_channel_binding_needs_scram_in_each_rule_that_may_apply(void **state)
+{
+    static const char *const with[] = {
+        SCRAM,
+        "local all all peer;hostssl replication all all cert;hostnossl all all all md5;# a comment;" SCRAM,
+        "host other all all trust;host all staff all ldap;host all all 10.1.0.0/16 reject;" SCRAM,
+        "host all all 127.0.0.1/32 trust;host all all ::1/128 trust;" SCRAM,
+        "host all all 10.0.0.0 255.0.0.0 scram-sha-256 clientcert=verify-full",
+        "hostssl app app all scram-sha-256;host all all all md5",
+    };
+    static const char *const without[] = {
+        "",
+        "hostssl replication all all scram-sha-256",
+        SCRAM ";host all all 192.168.0.0/16 md5",
+        "hostssl all +staff all ldap;" SCRAM,
+        "hostssl app app 10.0.0.0 255.0.0.0 cert;" SCRAM,
+        "include more.conf;" SCRAM,
+        "host all all \\;all trust;" SCRAM,
+    };
+
+    (void)state;
+    EACH_OF(with, LENGTH_OF(with), list)
+        assert_true(asks_for_scram(*list, "{}", "10.0.0.1", "app"));
+    EACH_OF(without, LENGTH_OF(without), list)
+        assert_false(asks_for_scram(*list, "{}", "10.0.0.1", "app"));
+    assert_false(asks_for_scram("host all staff all ldap;" SCRAM, "{}", "10.0.0.1", NULL));
+    assert_false(asks_for_scram("host all all 127.0.0.1/32 trust;" SCRAM, "{}", "node1", "app"));
+    assert_false(asks_for_scram(SCRAM, "{\"pg_hba_replica\": [\"host all all all md5\"]}", "10.0.0.1", "app"));
+    assert_false(asks_for_scram(SCRAM, "{\"parameters\": {\"hba_file\": \"/own\"}}", "10.0.0.1", "app"));
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -246,6 +296,7 @@ int main(void)
         cmocka_unit_test(test_a_rule_is_repeated_for_each_host),
         cmocka_unit_test(test_a_list_that_shuts_the_members_out_is_refused),
         cmocka_unit_test(test_a_list_that_may_admit_the_members_is_stored),
+        cmocka_unit_test(test_channel_binding_needs_scram_in_each_rule_that_may_apply),
     };
 
     return cmocka_run_group_tests(tests, enter_directory, remove_directory);

@@ -41,6 +41,12 @@ json_t *member_rules_keep_out(const struct config *config, const json_t *dynamic
 bool member_rules_lock_out(const struct config *config, const struct state *state, const json_t *before,
                            const json_t *next, char *errmsg);
 
+/* Whether an application's direct login over TLS certainly uses SCRAM, so that it can require channel binding. A rule
+ * with that method admits only a role whose password is SCRAM too. `host` is the server's. `database` and `role` may be
+ * NULL for any. Of the members' local files it knows only `config`. */
+bool member_rules_ask_for_scram(const struct config *config, const json_t *dynamic, const char *host,
+                                const char *database, const char *role);
+
 /* ---- one rule ---- */
 
 enum { HBA_FIELD_LEN = 256 };

@@ -9,6 +9,7 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/managed.h"
+#include "pgquorum/pgdata/member_rules.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -198,6 +199,21 @@ const char *connection_unverifiable(const struct cli *cli, const struct cluster 
         }
     }
     return NULL;
+}
+
+/* PgBouncer offers no channel binding, and other drivers than libpq would send the option to the server. */
+bool connection_binds_channel(const struct cli *cli, const struct cluster *c, const struct connection *how)
+{
+    const json_t *dynamic = json_object_get(json_object_get(c->state, "config"), "postgresql");
+    json_auto_t *servers = list_servers(cli, c, how);
+
+    if (!connection_is_for_libpq(how) || how->route == VIA_PGBOUNCER || !cluster_uses_tls(cli, c))
+        return false;
+    EACH_ITEM(servers, server) {
+        if (!member_rules_ask_for_scram(cli->config, dynamic, member_text(server, "host"), how->dbname, how->username))
+            return false;
+    }
+    return true;
 }
 
 static void write_escaped(struct buf *out, const char *before, const char *text, const char *after)
@@ -413,6 +429,8 @@ bool connection_write(const struct cli *cli, const struct cluster *c, const stru
         write_url(out, how, servers, dbname);
         break;
     }
+    if (connection_binds_channel(cli, c, how))
+        buf_printf(out, "&channel_binding=require");
     if (tls)
         buf_printf(out, "%ssslmode=%s", separator(out), how->verifies ? "verify-full" : "require");
     if (tls && how->verifies && how->driver != FOR_POSTGRES_JS) /* it would send this option to the server */

@@ -9,6 +9,8 @@
 #define ONE_ADDRESS_BY_HAPROXY "Run HAProxy on the application's host, with the file of `pgquorum dsn -f haproxy`."
 #define ONE_ADDRESS_BY_VIP "Or, within one subnet, set a virtual IP with `pgquorum vip set ADDRESS/PREFIX`."
 
+#define OLD_LIBPQ_ADVICE "A libpq before 13 must omit channel_binding=require."
+
 enum connection_driver { FOR_LIBPQ,
                          FOR_FRAMEWORK, /* libpq, behind a parser of URLs that knows only one host */
                          FOR_JDBC,
@@ -53,6 +55,8 @@ void connection_write_addresses(const struct cli *cli, const struct cluster *c, 
 size_t connection_addresses_nr(const struct cli *cli, const struct cluster *c, const struct connection *how);
 /* Why a client could not verify the servers of this string; NULL if it can. */
 const char *connection_unverifiable(const struct cli *cli, const struct cluster *c, const struct connection *how);
+/* Whether the string has channel_binding=require, by which the server must prove that it knows the role's password. */
+bool connection_binds_channel(const struct cli *cli, const struct cluster *c, const struct connection *how);
 /* A URI, or for node-postgres its configuration as JSON. False if no member offers that route. */
 bool connection_write(const struct cli *cli, const struct cluster *c, const struct connection *how, struct buf *out);
 

@@ -312,8 +312,11 @@ static void choose_tls(struct adoption *a)
         setup_warn(a->s, "TLS stays off, because ALTER SYSTEM has set ssl or its files; replication is not encrypted");
         return;
     }
-    EACH_PAIR(section_at(a->local, "authentication"), name, role)
+    /* The members cannot verify that certificate. Their own rules ask for SCRAM, so a server can prove itself by that. */
+    EACH_PAIR(section_at(a->local, "authentication"), name, role) {
         json_object_set_new(role, "sslmode", json_string("require"));
+        json_object_set_new(role, "channel_binding", json_string("require"));
+    }
     if (cert[0] == '/')
         setup_warn(a->s, "the server keeps its certificate; put %s and its key on each new host first", cert);
 }

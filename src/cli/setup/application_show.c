@@ -82,6 +82,8 @@ static void show_routes(struct setup *s, const char *name, const char *role, boo
     how.driver = FOR_FRAMEWORK;
     if (connection_addresses_nr(s->cli, &c, &how) > 1 && show_route(s, &c, &how, prefix, "framework_uri", "frameworks"))
         say_more(s, "The same, as DATABASE_URL for Django and SQLAlchemy.");
+    if (!reads && connection_binds_channel(s->cli, &c, &how))
+        say_more(s, OLD_LIBPQ_ADVICE);
     how.driver = FOR_LIBPQ;
     how.route = VIA_PGBOUNCER;
     if (show_route(s, &c, &how, prefix, "pgbouncer_uri", "PgBouncer"))

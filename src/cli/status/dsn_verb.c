@@ -155,6 +155,8 @@ static int print_connection(const struct cli *cli, const struct cluster *c, stru
         say_cost(cli, how);
     else
         say_limits(cli, how, addresses_nr);
+    if (connection_binds_channel(cli, c, how))
+        say_note(cli, OLD_LIBPQ_ADVICE);
     say_settings(cli, c, how, addresses_nr);
     return 0;
 }

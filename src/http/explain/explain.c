@@ -1,6 +1,8 @@
 #include "http/internal.h"
 #include "pgquorum/agent/remedy.h"
 #include "pgquorum/agent/takeover_forecast.h"
+#include "pgquorum/base/array.h"
+#include "pgquorum/pgdata/member_rules.h"
 
 #include <inttypes.h>
 #include <stdlib.h>
@@ -341,6 +343,17 @@ static json_t *takeover_json(const struct forecast *f)
     return object;
 }
 
+/* Of every role and database, for the dashboard's connection string. */
+static bool logins_use_scram(const struct http *h)
+{
+    struct agent_member members[MEMBERS_MAX];
+    unsigned n = agent_members(h->agent, members, MEMBERS_MAX);
+
+    return !ANY_OF(members, n, m,
+                   m->host[0] != '\0' &&
+                       !member_rules_ask_for_scram(h->config, agent_dynconf(h->agent)->postgresql, m->host, NULL, NULL));
+}
+
 void api_explain(struct http_request *r)
 {
     struct forecast *f = forecast_new(r->http->agent);
@@ -371,6 +384,7 @@ void api_explain(struct http_request *r)
     for (unsigned i = 0; i < f->members_nr; i++)
         json_array_append_new(rows, explain_row(f, &f->members[i]));
     json_add(answer, "members", rows);
+    json_add(answer, "scram_logins", json_boolean(logins_use_scram(r->http)));
     json_add(answer, "takeover", takeover_json(f));
     json_add(answer, "sites", sites_json(f));
     json_add(answer, "timeline_gaps", timeline_gaps_json(f->view.name, &agent_facts(r->http->agent)->timelines));

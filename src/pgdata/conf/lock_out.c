@@ -1,10 +1,15 @@
 /* Detects a change of postgresql.pg_hba that would lock out the agent, replication or pg_rewind, so that it can be
  * refused before it is stored. Only a certain lock-out counts: a rule that depends on the server, such as a group, a
- * host name or an included file, is assumed to admit the login. Pure. */
+ * host name or an included file, is assumed to admit the login.
+ *
+ * The last part matches the rules against an application's login, to find out whether it uses SCRAM. Pure. */
 
 #include "pgquorum/pgdata/member_rules.h"
 
+#include "pgquorum/base/address.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/err.h"
+#include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/pgdata/pgconf.h"
@@ -163,4 +168,86 @@ bool member_rules_lock_out(const struct config *config, const struct state *stat
             return true;
     }
     return !config->witness && locks_out(config, before, next, &own, errmsg);
+}
+
+/* ---- an application's method ---- */
+
+static bool is_loopback_text(const char *address)
+{
+    return starts_with(address, "127.") || same_text(address, "::1") || starts_with(address, "::1/") ||
+           same_text(address, "localhost");
+}
+
+/* The client's address is unknown, except that no connection to another address comes from the loopback one. A host
+ * name may stand for either. */
+static enum match match_application(char f[HBA_FIELDS][HBA_FIELD_LEN], const char *host, const char *database,
+                                    const char *role)
+{
+    bool any_tls = same_text(f[HBA_TYPE], "host") || same_text(f[HBA_TYPE], "hostssl");
+
+    if (same_text(f[HBA_TYPE], "local") || same_text(f[HBA_TYPE], "hostnossl") ||
+        same_text(f[HBA_DATABASE], "replication"))
+        return NO;
+    if (is_loopback_text(f[HBA_ADDRESS]) && is_ip(host) && !is_loopback_text(host))
+        return NO;
+    return both(both(match_names(f[HBA_DATABASE], database, true), match_names(f[HBA_USER], role, true)),
+                any_tls && same_text(f[HBA_ADDRESS], "all") ? YES : MAYBE);
+}
+
+enum admission { BY_NO_RULE,
+                 BY_SCRAM_ALONE,
+                 BY_OTHER_METHOD };
+
+/* How the rules of this list may admit the login. */
+static enum admission admission_of(const json_t *list, const char *host, const char *database, const char *role)
+{
+    enum admission found = BY_NO_RULE;
+    char f[HBA_FIELDS][HBA_FIELD_LEN];
+
+    EACH_ITEM(list, item) {
+        const char *rule = json_is_string(item) ? json_string_value(item) : "", *method;
+        enum match match;
+
+        hba_split(rule, f);
+        if (strpbrk(rule, "\n\\") != NULL)
+            return BY_OTHER_METHOD;
+        if (f[HBA_TYPE][0] == '\0')
+            continue;
+        if (!starts_with(f[HBA_TYPE], "host") && !same_text(f[HBA_TYPE], "local"))
+            return BY_OTHER_METHOD; /* an included file */
+        match = match_application(f, host, database, role);
+        method = is_ip(f[HBA_METHOD]) ? f[HBA_NEXT] : f[HBA_METHOD]; /* after a netmask */
+        if (match != NO && same_text(method, "scram-sha-256"))
+            found = BY_SCRAM_ALONE;
+        else if (match != NO && !same_text(method, "reject"))
+            return BY_OTHER_METHOD;
+        if (match == YES)
+            break;
+    }
+    return found;
+}
+
+/* A string must work after a failover too, so the lists for all roles of a member count, and so does a dynamic list
+ * that this member's file overrides. */
+bool member_rules_ask_for_scram(const struct config *config, const json_t *dynamic, const char *host,
+                                const char *database, const char *role)
+{
+    static const char *const lists[] = {"pg_hba", "pg_hba_primary", "pg_hba_replica", "pg_hba_standby_leader"};
+    const json_t *const sections[] = {config->postgresql.settings, dynamic};
+    bool admitted = false;
+
+    if (json_array_size(pgconf_setting(config->postgresql.settings, dynamic, "pg_hba")) == 0)
+        return false; /* the file is the operator's */
+    EACH_OF(sections, LENGTH_OF(sections), section) {
+        if (json_given(json_object_get(*section, "parameters"), "hba_file") != NULL)
+            return false;
+        EACH_OF(lists, LENGTH_OF(lists), key) {
+            enum admission admission = admission_of(json_object_get(*section, *key), host, database, role);
+
+            if (admission == BY_OTHER_METHOD)
+                return false;
+            admitted = admitted || admission == BY_SCRAM_ALONE;
+        }
+    }
+    return admitted;
 }

@@ -199,7 +199,7 @@ def test_the_uri_is_that_of_dsn(make_cluster, page):
     host.complete("init", "--address", "127.0.0.1", "--ignore-callers")
     host.cluster.cli("edit-config", "--force", "-s", "ttl=10")
     uri = host.cluster.cli("dsn", "-f", "uri").stdout.strip()
-    assert "sslmode=require" in uri and "tcp_user_timeout=9000" in uri
+    assert "channel_binding=require&sslmode=require" in uri and "tcp_user_timeout=9000" in uri
     page.open(host)
     page.shows("#uri", uri)
 

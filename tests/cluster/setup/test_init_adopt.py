@@ -173,6 +173,7 @@ def test_stopped_server_with_its_own_certificate_slot_and_synchronous_standby(ho
                                                     "max_slot_wal_keep_size")]
     assert shown == [f"{etc}/own.crt", "old", "-1"]
     assert host.psql("select slot_name from pg_replication_slots") == "backup"
+    assert FILE.read_text().count("channel_binding: require") == 2, "no member can verify that certificate"
 
 
 def test_a_certificate_beside_the_configuration_is_used_or_refused(host):

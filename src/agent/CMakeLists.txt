@@ -153,7 +153,8 @@ add_library(guard STATIC
   vip/vip_tcp.c
   vip/vip_probe.c)
 target_link_libraries(guard PUBLIC core dep_mnl pthread)
-add_library(support STATIC support/log_files.c support/redact.c) # also for `pgquorum doctor --bundle`
+# Also for `pgquorum doctor --bundle`.
+add_library(support STATIC support/conceal.c support/conceal_log.c support/log_files.c support/redact.c)
 target_link_libraries(support PUBLIC os)
 # The agent without its real ports. The simulator runs it, and scripts/coverage reads this list.
 add_library(sequencing STATIC

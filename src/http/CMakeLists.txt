@@ -37,7 +37,6 @@ add_library(http STATIC
   samples/sample_file.c
   samples/summary.c
   server/access.c
-  server/conceal.c
   server/connection.c
   server/json.c
   server/listener.c

@@ -270,10 +270,9 @@ bool access_loopback(const uint8_t address[16]);
 /* "Basic <base64>" against the two, in time that does not depend on where they differ. */
 bool access_basic(const char *header, const char *username, const char *password);
 
-/* ---- conceal.c ---- */
+/* ---- reply.c: answers to callers without credentials ---- */
 /* Whether the answer must go without values from local files, and without settings that can hold a secret. */
 bool conceal_needed(const struct http_request *r);
-void conceal_text(const char *text, struct buf *out);
 /* Takes the reference, and returns a new one; the value itself is not changed. */
 json_t *conceal_json(const struct http *h, json_t *value);
 

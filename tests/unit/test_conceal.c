@@ -1,6 +1,7 @@
 /* Answers to callers without credentials quote no value from a local file. */
 
 #include "http_rig.h"
+#include "pgquorum/agent/conceal.h"
 
 #include <signal.h>
 #include <string.h>
@@ -52,10 +53,57 @@ static void test_messages(void **state)
     (void)state;
     for (size_t i = 0; i < sizeof(cases) / sizeof(cases[0]); i++) {
         buf_init(&out, 1024);
-        conceal_text(cases[i][0], &out);
+        conceal_text(cases[i][0], FOR_ANYBODY, &out);
         assert_string_equal(buf_cstr(&out), cases[i][cases[i][1] != NULL]);
         buf_close(&out);
     }
+}
+
+#define AT "2030-01-01 00:00:00.000 UTC [7] "
+
+static void expect_log(const char *line, enum log_author author, const char *shown)
+{
+    buf_auto out = {.max = 1024}, expected = {.max = 1024};
+
+    conceal_log(line, author, &out);
+    buf_printf(&expected, "%s\n", shown != NULL ? shown : line);
+    assert_string_equal(buf_cstr(&out), buf_cstr(&expected));
+}
+
+static void test_logs_in_a_bundle(void **state)
+{
+    static const char *const of_others[][2] = {
+        {AT "LOG:  parameter \"pgrst.jwt_secret\" changed to \"x\"",
+         AT "LOG:  parameter \"pgrst.jwt_secret\" changed to [hidden]"},
+        {AT "ERROR:  invalid input syntax for type integer: \"x\"",
+         AT "ERROR:  invalid input syntax for type integer: [hidden]"},
+        {AT "DETAIL:  Key (token)=(x) already exists.", AT "DETAIL:  [hidden]"},
+        {AT "STATEMENT:  relation 4111 -- LOG:  redo", AT "STATEMENT:  [hidden]"},
+        {AT "LOG:  statement: select 4111", AT "LOG:  [hidden]"},
+        {AT "ERROR:  could not charge card 4111", AT "ERROR:  [hidden]"},
+        {"sh: 1: x: not found", "[hidden]"},
+        {"\tx LOG:  redo x", "[hidden]"},
+        {"2030-01-01 00:00:00 UTC,\"a\",,7,ERROR,22P02,\"syntax error at or near \"\"x\"\"\",\"x\"",
+         "2030-01-01 00:00:00 UTC ERROR:  syntax error at or near [hidden]"},
+        {"{\"timestamp\":\"2030-01-01 UTC\",\"error_severity\":\"LOG\",\"message\":\"redo done\",\"detail\":\"x\"}",
+         "2030-01-01 UTC LOG:  redo done"},
+        {AT "PANIC:  could not write to file \"pg_wal/xlogtemp.7\": No space left on device", NULL},
+        {AT "FATAL:  password authentication failed for user \"app\"", NULL},
+        {AT "LOG:  checkpoint complete: wrote 3 buffers (0.0%); write=0.021 s", NULL},
+        {"ERROR: [082]: WAL segment 1 was not archived", NULL},
+    };
+    static const char *const of_agent[][2] = {
+        {"INFO: post_initdb: x", "INFO: post_initdb: [hidden]"},
+        {"ERROR: sh was killed by signal 6: x", "ERROR: sh was killed by signal 6: [hidden]"},
+        {"{\"message\": \"invalid value \\\"x\\\"\"}", "{\"message\": \"invalid value [hidden]\"}"},
+        {"ERROR: cannot write /var/lib/a: denied", NULL},
+    };
+
+    (void)state;
+    EACH_OF(of_others, LENGTH_OF(of_others), each)
+        expect_log((*each)[0], BY_OTHERS, (*each)[1]);
+    EACH_OF(of_agent, LENGTH_OF(of_agent), each)
+        expect_log((*each)[0], BY_AGENT, (*each)[1]);
 }
 
 static bool shows(struct rig *rig, const char *path, const char *headers, const char *words)
@@ -106,7 +154,8 @@ static void test_routes(void **state)
 
 int main(void)
 {
-    const struct CMUnitTest tests[] = {cmocka_unit_test(test_messages), cmocka_unit_test(test_routes)};
+    const struct CMUnitTest tests[] = {cmocka_unit_test(test_messages), cmocka_unit_test(test_routes),
+                                       cmocka_unit_test(test_logs_in_a_bundle)};
 
     signal(SIGPIPE, SIG_IGN); /* as the program does */
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,4 +1,4 @@
-/* What `doctor --bundle` removes from logs, and what it keeps. */
+/* What GET /logs removes from logs, and what it keeps. */
 
 #include "pgquorum/agent/support.h"
 #include "pgquorum/base/log_recent.h"

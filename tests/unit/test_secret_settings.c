@@ -65,8 +65,20 @@ static void test_what_is_hidden(void **state)
         {"{'standby_cluster': {'host': 'h', 'port': 1, 'restore_command': 'x', 'archive_cleanup_command': ''}}",
          "{'standby_cluster': {'host': 'h', 'port': 1, 'restore_command': '[hidden]', 'archive_cleanup_command': ''}}"},
         {"{'mine': {'text': 'x', 'count': 1}, 'notify': {'url': 'x'}, 'backup': {'keep': '9d', 's3_key': 'x'}}",
-         "{'mine': {'text': '[hidden]', 'count': 1}, 'notify': {'url': '[hidden]'}, 'backup': {'keep': '9d', 's3_key': "
-         "'[hidden]'}}"},
+         "{'mine': {'text': '[hidden]', 'count': '[hidden]'}, 'notify': {'url': '[hidden]'}, 'backup': {'keep': '9d', "
+         "'s3_key': '[hidden]'}}"},
+        {PARAMETERS("'archive_comand': 'x', 'app_pin': 1234, 'auto_explain.key': 'x', 'TimeZone': 'UTC'"),
+         PARAMETERS("'archive_comand': '[hidden]', 'app_pin': '[hidden]', 'auto_explain.key': '[hidden]', "
+                    "'TimeZone': 'UTC'")},
+        {RULES("'host a b c ldap ldapbindpw=x', 'host a b c ldap ldapbindpasswd x', 'local a b peer x', "
+               "'host a b c md5 # x', 'host a b c ldap ldapurl=ldap://u:x@h', 'ldapbindpasswd=x'"),
+         RULES("'host a b c ldap ldapbindpw=[hidden]', 'host a b c ldap [hidden]', 'local a b peer [hidden]', "
+               "'host a b c md5 # [hidden]', 'host a b c ldap ldapurl=[hidden]', 'ldapbindpasswd=[hidden]'")},
+        {RULES("'host a, b c, d 10.0.0.0 255.0.0.0 cert map=m', 'host a b c ldap ldapurl=ldap://h/o=a'"), NULL},
+        {"{'postgresql': {'pg_ident': ['m CN=a,O=b c'], 'use_slots': true}}", NULL},
+        {"{'slots': {'s': {'type': 'logical', 'dsn': 'x'}}, 'backup': {'secret': 'x'}, 'pause': {'a': 'x'}}",
+         "{'slots': {'s': {'type': 'logical', 'dsn': '[hidden]'}}, 'backup': {'secret': '[hidden]'}, "
+         "'pause': {'a': '[hidden]'}}"},
         {PARAMETERS("'pg_stat_statements.max': 9000, 'password_encryption': 'md5'"), NULL},
         {"{'ttl': '30', 'synchronous_mode': 'quorum', 'slots': {'s': {'database': 'd', 'plugin': 'p'}}, "
          "'ignore_slots': [{'name': 'n'}], 'virtual_ip': {'address': 'a'}, "
@@ -94,6 +106,7 @@ static void test_writing_back(void **state)
         {RULES("'" LDAP "x', 'b'"), RULES("'a', 'b', '" LDAP "[hidden]'"), RULES("'a', 'b', '" LDAP "x'")},
         {PARAMETERS("'bonjour_name': '[hidden]'"), PARAMETERS("'bonjour_name': '[hidden]'"),
          PARAMETERS("'bonjour_name': '[hidden]'")}, /* an earlier release has stored it */
+        {RULES("'# x', 'a', '# y'"), RULES("'b', '# [hidden]', '# [hidden]'"), RULES("'b', '# x', '# y'")},
         {"{}", PARAMETERS("'a.b': '[hidden]'"), NULL},
         {PARAMETERS("'a.b': 'x'"), PARAMETERS("'a.c': '[hidden]'"), NULL},
         {PARAMETERS("'a.b': 'x'"), PARAMETERS("'a.b': '[hidden] more'"), NULL},

@@ -1,5 +1,5 @@
-/* Decides which values of the dynamic configuration can hold a secret. The API shows "[hidden]" in their place to a
- * caller without credentials, and adoption keeps them in the local file.
+/* Decides which values of the dynamic configuration can hold a secret: all that are not known to be harmless. The API
+ * shows "[hidden]" in their place to a caller without credentials, and adoption keeps them in the local file.
  *
  * Hiding keeps every key, map and list, so that a client which reads a document, changes it and writes it back still
  * works. Pure. */

@@ -57,6 +57,15 @@ struct logged_error {
 /* Whether the line begins an ERROR or FATAL message of a session, in any format and language. `prefix` is
  * log_line_prefix. PostgreSQL indents or quotes the further lines of a message, so no statement can pass for one. */
 bool server_log_error(const char *line, const char *prefix, struct logged_error *ret);
+
+struct logged_message {
+    char prefix[REASON_LEN]; /* log_line_prefix; of csvlog and jsonlog only the time */
+    const char *severity;    /* also DETAIL, STATEMENT and the like */
+    char text[LOG_LINE_LEN];
+};
+
+/* Whether the line begins a message of any severity, in any format. It knows only the English severities. */
+bool server_log_message(const char *line, struct logged_message *ret);
 /* Whether the line begins the statement of the message before it. Only an English log in the format stderr has such. */
 bool server_log_begins_statement(const char *line);
 /* Whether the line has a keyword of SQL's writing commands, such as INSERT, that begins no string constant. */

@@ -1,17 +1,21 @@
 /* doctor --bundle: writes the findings, and each member's state and logs, into one text file without secrets. A part
- * that cannot be read is named in the file, and the others are still written. */
+ * that cannot be read is named in the file, and the others are still written.
+ *
+ * The file is passed on, so each part goes through conceal.h here, whichever release the member runs. */
 
 #include "cli/client/local.h"
 #include "cli/client/request.h"
 #include "cli/internal.h"
 #include "doctor.h"
+#include "jobs/backup/copy.h"
 #include "os/clock.h"
 #include "os/program.h"
+#include "pgquorum/agent/conceal.h"
 #include "pgquorum/agent/support.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
-#include "pgquorum/config/secret_settings.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/raft/recovery.h"
 
 #include <errno.h>
@@ -22,46 +26,62 @@
 #include <unistd.h>
 
 enum { BUNDLE_MS = 120000,
-       JOURNAL_BYTES = 8 << 20 };
+       PART_BYTES = 8 << 20 };
 
 struct bundle {
     const struct cli *cli;
     FILE *file;
     json_t *secrets;
+    const json_t *parameters; /* of the dynamic configuration; may be NULL */
     uint64_t end_ms;
 };
 
-static void write_part(struct bundle *b, const char *whose, const char *title, const char *text, bool sql)
+static void write_title(const struct bundle *b, const char *whose, const char *title)
 {
-    json_auto_t *redacted = support_redact(text, b->secrets, sql);
-
-    fprintf(b->file, "\n==== %s: %s\n%s", whose, title,
-            redacted != NULL ? json_string_value(redacted) : "out of memory\n");
+    fprintf(b->file, "\n==== %s: %s\n", whose, title);
 }
 
-static void write_logs(struct bundle *b, const char *whose, json_t *logs)
+/* The cluster's own secrets are also removed by their value, in case a harmless message has one as a name. */
+static void write_lines(const struct bundle *b, const char *text, enum log_author author)
+{
+    json_auto_t *redacted = support_redact(text, b->secrets, author == BY_OTHERS);
+    buf_auto shown = {.max = PART_BYTES};
+
+    conceal_log(redacted != NULL ? json_string_value(redacted) : "out of memory", author, &shown);
+    fputs(buf_cstr(&shown), b->file);
+}
+
+static void write_part(const struct bundle *b, const char *whose, const char *title, const char *text)
+{
+    write_title(b, whose, title);
+    write_lines(b, text, BY_AGENT);
+}
+
+static void write_logs(const struct bundle *b, const char *whose, json_t *logs)
 {
     EACH_PAIR(logs, name, text) {
-        const char *lines = json_string_length(text) > 0 ? json_string_value(text) : "(nothing was captured)";
-
-        write_part(b, whose, name, lines, strncmp(name, "agent", strlen("agent")) != 0);
+        write_title(b, whose, name);
+        if (json_string_length(text) > 0)
+            write_lines(b, json_string_value(text), starts_with(name, "agent") ? BY_AGENT : BY_OTHERS);
+        else
+            fputs("(nothing was captured)\n", b->file);
     }
 }
 
-/* The file is passed on, so it has no more of the dynamic configuration than a caller without credentials gets. */
-static void hide_settings(json_t *answer, const char *key)
+static void write_answer(const struct bundle *b, const char *whose, const char *path, json_t *answer)
 {
-    const json_t *config = json_object_get(answer, key);
+    json_auto_t *shown = conceal_document(answer, b->parameters, FOR_SUPPORT);
+    text_auto *text = json_dumps(shown, JSON_INDENT(1));
+    json_auto_t *redacted = text != NULL ? support_redact(text, b->secrets, false) : NULL;
 
-    if (config != NULL)
-        json_object_set_new(answer, key, secret_settings_hide(config));
+    write_title(b, whose, path);
+    fputs(redacted != NULL ? json_string_value(redacted) : "out of memory\n", b->file);
 }
 
 /* Returns false if the member did not answer. */
 static bool write_route(struct bundle *b, const char *name, const char *base, const char *path)
 {
     char url[URL_LEN + NAME_LEN];
-    text_auto *text = NULL;
     call_auto call = {.url = url, .err = ERR_TIMEOUT, .errmsg = "the bundle's time is up"};
     bool answered, logs = strcmp(path, "/logs") == 0;
     json_auto_t *answer = NULL;
@@ -76,21 +96,17 @@ static bool write_route(struct bundle *b, const char *name, const char *base, co
     }
     answered = call.err == 0;
     answer = json_loads(buf_cstr(&call.answer), 0, NULL);
-    EACH_ITEM(json_object_get(answer, "findings"), finding) {
-        json_object_del(finding, "quote");
-    }
-    hide_settings(answer, "config");
-    hide_settings(answer, "config_in_use");
-    text = json_dumps(answer, JSON_INDENT(1));
     if (!answered || (logs && call.status != 200)) {
         const char *why = answered ? buf_cstr(&call.answer) : call.errmsg;
 
-        write_part(b, name, "missing", why, false);
+        write_part(b, name, "missing", why);
         fprintf(b->cli->io.err, "Warning: the logs of %s are missing (%.200s); run this there too\n", name, why);
     } else if (logs) {
         write_logs(b, name, answer);
+    } else if (answer != NULL) {
+        write_answer(b, name, path, answer);
     } else {
-        write_part(b, name, path, text != NULL ? text : buf_cstr(&call.answer), false);
+        write_part(b, name, path, buf_cstr(&call.answer));
     }
     return answered;
 }
@@ -107,21 +123,44 @@ static void write_member(struct bundle *b, const json_t *member)
         answers = write_route(b, member_text(member, "name"), base, *path);
 }
 
+/* The unit's journal also has the output of PostgreSQL and of callbacks. Only the name of its process tells those from
+ * the agent's. A message with control characters is no JSON string, and is left out. */
+static void write_journal_entry(const struct bundle *b, const char *line, size_t len)
+{
+    json_auto_t *entry = json_loadb(line, len, 0, NULL);
+    const char *program = member_text(entry, "_COMM"), *message = member_text(entry, "MESSAGE");
+    bool is_agent = starts_with(program, "pgquorum") || same_text(program, "systemd");
+    char time[COPY_TIME_LEN];
+
+    if (message[0] == '\0' || message[0] == '\t') /* a tab continues a message of PostgreSQL */
+        return;
+    fprintf(b->file, "%s %s: ", copy_time_text(strtoull(member_text(entry, "__REALTIME_TIMESTAMP"), NULL, 10), time),
+            program);
+    write_lines(b, message, is_agent ? BY_AGENT : BY_OTHERS);
+}
+
 /* Writes this host's log files and journal, which need no running agent and reach back before its start. */
 static void write_this_host(struct bundle *b)
 {
-    static const char *const argv[] = {"journalctl", "--unit=pgquorum", "--lines=2000", "--output=short-iso-precise",
-                                       "--all", "--no-pager", "--quiet", NULL};
+    static const char *const argv[] = {"journalctl", "--unit=pgquorum", "--lines=2000", "--output=json", "--all",
+                                       "--output-fields=MESSAGE,_COMM", "--no-pager", "--quiet", NULL};
     const struct config *config = b->cli->config;
     json_auto_t *logs = json_object();
-    buf_auto journal = {.max = JOURNAL_BYTES};
+    buf_auto journal = {.max = PART_BYTES};
+    const char *line;
 
     support_read_logs(logs, config->log.dir, config->postgresql.data_dir,
                       b->cli->config_owner != 0 ? b->cli->config_owner : geteuid());
     write_logs(b, "this host", logs);
-    buf_printf(&journal, "\t\n"); /* it may begin within a message */
+    write_title(b, "this host", "journal");
     (void)program_run(&(struct program){.argv = argv, .capture = CAPTURE_STDOUT, .silence_ms = CLI_CALL_MS}, &journal);
-    write_part(b, "this host", "journal", buf_cstr(&journal), true);
+    line = buf_cstr(&journal);
+    while (*line != '\0') {
+        size_t len = strcspn(line, "\n");
+
+        write_journal_entry(b, line, len);
+        line += len + strspn(line + len, "\n");
+    }
 }
 
 /* The configuration file of `init` names only this host, but the Raft directory knows the others. */
@@ -164,12 +203,13 @@ int doctor_bundle(struct cli *cli, const char *path, int (*report)(struct cli *c
         fclose(cli->io.out);
     }
     cli->io = io;
+    b.parameters = json_object_get(json_object_get(json_object_get(c.state, "config"), "postgresql"), "parameters");
     cli_timestamp(cli, 0, now, sizeof(now));
     fprintf(b.file, "pgquorum " PGQUORUM_VERSION " doctor --bundle, %s\n", now);
     if (cli->config != NULL) {
         support_config_secrets(secrets, cli->config);
         support_stored_secrets(secrets, cli->config->raft.data_dir);
-        write_part(&b, "this host", "doctor", findings != NULL && len > 0 ? findings : "no member answers", false);
+        write_part(&b, "this host", "doctor", findings != NULL && len > 0 ? findings : "no member answers");
         write_this_host(&b);
     }
     EACH_ITEM(cluster_members(&c), member)

@@ -1,5 +1,7 @@
 #include "http/internal.h"
 
+#include "pgquorum/agent/agent.h"
+#include "pgquorum/agent/conceal.h"
 #include "pgquorum/base/text_code.h"
 #include "pgquorum/config/secret_settings.h"
 
@@ -79,10 +81,25 @@ void reply_textf(struct http_request *r, int code, const char *fmt, ...)
     reply_text(r, code, text);
 }
 
+/* The allowlist counts too, or a caller outside it could try passwords here. */
+bool conceal_needed(const struct http_request *r)
+{
+    return !access_authenticated(r) || access_judge(r->http->access, r, true) != ACCESS_GRANTED;
+}
+
+json_t *conceal_json(const struct http *h, json_t *value)
+{
+    const json_t *parameters = json_object_get(agent_dynconf(h->agent)->postgresql, "parameters");
+    json_t *copy = conceal_document(value, parameters, FOR_ANYBODY);
+
+    json_decref(value);
+    return copy;
+}
+
 static void append_cause(const struct http_request *r, const char *text, struct buf *out)
 {
     if (conceal_needed(r))
-        conceal_text(text, out);
+        conceal_text(text, FOR_ANYBODY, out);
     else
         buf_printf(out, "%s", text);
 }

@@ -647,3 +647,42 @@ bool server_log_names_write(const char *line)
     }
     return false;
 }
+
+/* Where the line has this severity in this format; else NULL. */
+static const char *find_severity(const char *line, const char *severity, const struct format *format)
+{
+    char mark[NAME_LEN];
+
+    snprintf(mark, sizeof(mark), "%s%s", severity, format->after_severity);
+    return strstr(line, mark);
+}
+
+/* The first severity counts, since the message may have the words of another. */
+bool server_log_message(const char *line, struct logged_message *ret)
+{
+    static const char *const english[] = {"DEBUG", "LOG",    "INFO", "NOTICE",  "WARNING", "ERROR",    "FATAL",
+                                          "PANIC", "DETAIL", "HINT", "CONTEXT", "QUERY",   "LOCATION", "STATEMENT"};
+    const struct format *format = NULL;
+    const char *first = NULL, *text, *time = starts_with(line, "{") ? line + strcspn(line, "0123456789") : line;
+
+    EACH_OF(english, LENGTH_OF(english), severity) {
+        EACH_OF(formats, LENGTH_OF(formats), each) {
+            const char *at = find_severity(line, *severity, each);
+
+            if (at != NULL && (first == NULL || at < first)) {
+                first = at;
+                format = each;
+                ret->severity = *severity;
+            }
+        }
+    }
+    text = first != NULL && line[0] != '\t' ? strstr(first, format->before_message) : NULL;
+    if (text == NULL)
+        return false;
+    if (format->escape == 0)
+        snprintf(ret->prefix, sizeof(ret->prefix), "%.*s", (int)(first - line), line);
+    else
+        snprintf(ret->prefix, sizeof(ret->prefix), "%.*s ", (int)strcspn(time, ",\""), time);
+    (void)copy_quoted(text + strlen(format->before_message), format->escape, ret->text, sizeof(ret->text));
+    return true;
+}

@@ -1,6 +1,7 @@
 #include "message.h"
 
 #include "http/internal.h"
+#include "pgquorum/agent/conceal.h"
 #include "pgquorum/agent/findings/clients_query.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
@@ -156,7 +157,7 @@ static json_t *public_event(const json_t *event)
     buf_auto what = {.max = MESSAGE_TEXT_MAX}, advice = {.max = MESSAGE_TEXT_MAX};
     json_t *copy = json_deep_copy(event);
 
-    conceal_text(member_text(event, "what"), &what);
+    conceal_text(member_text(event, "what"), FOR_ANYBODY, &what);
     set_line(copy, "what", &what);
     buf_printf(&advice, "%s", member_text(event, "advice"));
     set_line(copy, "advice", &advice);

@@ -65,8 +65,8 @@ def test_bundle_has_the_logs_and_no_secret(make_cluster):
     found = parts(text)
     for node in cluster.nodes:
         assert f"node {node} of cluster main" in found[f"{node}: agent"] and '"scope"' in found[f"{node}: /cluster"]
-    assert 'STATEMENT:  TABLE "[hidden]"' in found[f"{standby}: postgresql"]
-    assert "statement: CREATE ROLE app [hidden]" in found[f"{primary}: postgresql"]
+    assert 'ERROR:  relation "[hidden]" does not exist' in found[f"{standby}: postgresql"]
+    assert "STATEMENT:  [hidden]" in found[f"{standby}: postgresql"] and "CREATE ROLE" not in text
     assert primary.status("/logs") == 403
     assert cluster.cli("doctor", "--bundle", "all.txt", check=False).returncode == 1
     assert Path(cluster.directory, "all.txt").read_text() == text
@@ -84,7 +84,8 @@ def test_bundle_tells_secrets_from_names(make_cluster):
     wait_for(lambda: node.whole_log().count(APPLICATION) == len(forms), "the statements in the log")
     text, _ = bundle(cluster, "names.txt")
     assert APPLICATION not in text and "of-mail" not in text
-    assert '"quorum": true' in text and 'SELECT "dba@example.com" FROM' in text
+    assert '"quorum": true' in text and 'relation "missing" does not exist' in text
+    assert 'SELECT "dba@example.com" FROM' in cluster.cli("logs", "-n", "100").stdout
 
 
 def test_members_are_lost_one_by_one(cluster):

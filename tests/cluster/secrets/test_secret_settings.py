@@ -2,16 +2,18 @@
 
 import contextlib
 import json
+import os
 import re
 from pathlib import Path
 
+import psycopg2
 import yaml
 
 from lab.cluster import ROOT
 from lab.features.configuration import cli, edit, send
 from lab.features.notifications import Receiver
 from lab.host import init_cluster
-from lab.processes import run, wait_for
+from lab.processes import environment, run, wait_for
 
 MARK = "planted"
 ROUTES = re.findall(r'\{HTTP_METHOD_([A-Z]+), "([a-z-]+)"', Path(ROOT, "src/http/router.c").read_text())
@@ -80,13 +82,57 @@ def test_no_route_and_no_notification_has_a_planted_secret(make_cluster):
         assert done.returncode == 0 and MARK not in done.stdout + done.stderr, done
     cluster.cli("edit-config", "--force", "-p", f"app.salt={MARK}-salt")
     cluster.cli("doctor", "--bundle", "bundle.txt")
-    assert '"app.salt": "[hidden]"' in Path(cluster.directory, "bundle.txt").read_text()
+    bundle = Path(cluster.directory, "bundle.txt").read_text()
+    assert '"app.salt": "[hidden]"' in bundle and [line for line in bundle.splitlines() if MARK in line] == []
     assert f"{MARK}-jwt" in cluster.cli("show-config").stdout
     assert f"{MARK}-jwt" in send(primary, "GET", None)[1]
 
     assert edit(cluster, "-s", "mine=null", parameters=dict.fromkeys([*PARAMETERS, *refused, "app.salt"]),
                 pg_hba=rules, before_stop=None, callbacks=None, wal_g=None)[0] == 0
     assert leaks(cluster) == []
+
+
+def with_journal(cluster, *entries):
+    """The environment of a command whose journalctl prints these pairs of a process and its message."""
+    program = Path(cluster.directory, "journalctl")
+    lines = "\n".join(json.dumps({"_COMM": name, "MESSAGE": message}) for name, message in entries)
+    program.write_text(f"#!/bin/sh\ncat <<'END'\n{lines}\nEND\n")
+    program.chmod(0o755)
+    return environment(PATH=f"{cluster.directory}:{os.environ['PATH']}")
+
+
+def test_only_what_is_known_to_be_harmless_is_shown(make_cluster):
+    """No name here says that its value is a secret."""
+    cluster = init_cluster(make_cluster, size=1)
+    (node,) = cluster.nodes
+    rules = node.rest("/config")[1]["postgresql"]["pg_hba"]
+    cluster.cli("edit-config", "--force", "-p", f"app.salt={MARK}-salt")
+    node.sql("create table cards (number text primary key)")
+    for statement in (f"insert into cards values ('{MARK}-row'), ('{MARK}-row')", f"select '{MARK}-cast'::int",
+                      f"do $$ begin raise 'no card %', '{MARK}-raised'; end $$", f"select 1/0 -- {MARK}-comment"):
+        with contextlib.suppress(psycopg2.Error):
+            node.sql(statement)
+    slips = {"archive_comand": f"{MARK}-letter", "pgrst_jwt": f"{MARK}-dot"}
+    assert edit(cluster, "--no-check", parameters=slips, pg_hba=[*rules, f"# {MARK}", RULE.replace("passwd", "pw")])[0] == 0
+    wait_for(lambda: "archive_comand" in node.rest("/config-status")[1]["refused"], "the refusal")
+    wait_for(lambda: f"{MARK}-comment" in node.whole_log(), "the statements in the log")
+    assert leaks(cluster) == []
+
+    journal = with_journal(cluster, ("pgquorum", "promoted: timeline 7"), ("notify.sh", f"calling {MARK}-script"),
+                           ("tee", f'LOG:  parameter "app.salt" changed to "{MARK}-journal"'))
+    cluster.cli("doctor", "--bundle", "bundle.txt", env=journal)
+    bundle = Path(cluster.directory, "bundle.txt").read_text()
+    assert [line for line in bundle.splitlines() if MARK in line] == []
+    for harmless in ("pgquorum: promoted: timeline 7", 'tee: LOG:  parameter "app.salt" changed to [hidden]',
+                     "ready to accept connections", 'violates unique constraint "cards_pkey"'):
+        assert harmless in bundle
+
+    own = [name for (name,) in node.sql("select name from pg_settings where name !~ '^pgquorum[.]'")]
+    assert edit(cluster, "--no-check", parameters_standby_leader=dict.fromkeys(own, "x"))[0] == 0
+    shown = node.rest("/config")[1]["postgresql"]["parameters_standby_leader"]
+    assert {name for name in own if shown[name] != "x"} == {
+        "archive_command", "archive_cleanup_command", "primary_conninfo", "recovery_end_command", "restore_command",
+        "ssl_passphrase_command"}, "src/config/harmless_parameters.h lists the others"
 
 
 def test_what_was_shown_can_be_written_back(make_cluster):

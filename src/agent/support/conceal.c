@@ -1,13 +1,13 @@
-/* Removes local configuration values, which may be secrets, from the API's answers to anonymous callers.
+/* Removes local configuration values, which may be secrets, from the API's answers to anonymous callers, and from
+ * the support bundle.
  *
  * Callers without credentials get no value from a member's local files. PostgreSQL and other programs repeat such
  * values in their messages, and those reach many fields, also from other members. So every sentence of an answer is
  * filtered on its way out. A message that names a local value must put it in quotes, unless it is an absolute path.
  * Of the dynamic configuration they get what secret_settings.c allows. */
 
-#include "http/internal.h"
+#include "pgquorum/agent/conceal.h"
 
-#include "pgquorum/agent/agent.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
@@ -20,12 +20,20 @@
 #include <ctype.h>
 #include <string.h>
 
+enum { CONCEALED_MAX = 8 << 20 };
+
 static const char *const quotes[] = {"\"", "'", "»", "«", "“", "„", "‘", "「"}; /* of PostgreSQL's translations too */
 static const char *const closing[] = {"\"", "'", "»", "«", "”", "“", "’", "」"};
 /* What is quoted after these is a key, or a name that the API shows anyway. */
 static const char *const public_after[] = {"parameter ", "server at ", "leader ", "replica ", "source ", "slot ",
                                            "operation ", "subscription ", "is cluster ", "switched over to ",
                                            "use synchronous_standby_names = "};
+/* The reader of a bundle also gets these names. */
+static const char *const names_after[] = {"user ", "role ", "database ", "relation ", "table ", "index ", "constraint ",
+                                          "file ", "directory ", "address ", "socket ", "host ", "standby ", "member "};
+/* From the next colon on, a message with these words repeats what another program has printed. */
+static const char *const before_output[] = {"ended with status ", "killed by signal ", "post_initdb",
+                                            "post_bootstrap output"};
 /* Fields with what a member publishes on purpose, or with the program's own text. */
 static const char *const public_fields[] = {"tags", "kept_directory", "advice", "command", NULL};
 static const char *const config_fields[] = {"config", "config_in_use", NULL};
@@ -52,8 +60,8 @@ static bool quotes_command(const char *at, const char *close)
     return strncmp(at, start, strlen(start)) == 0 && at + 1 + strspn(at + 1, "abcdefghijklmnopqrstuvwxyz -") == close;
 }
 
-/* The end of the quotation that begins at `at` if anybody may read it; else NULL. */
-static const char *public_end(const char *text, const char *at)
+/* The end of the quotation that begins at `at` if the reader may see it; else NULL. */
+static const char *public_end(const char *text, const char *at, enum audience audience)
 {
     const char *close = *at == '"' || *at == '\'' ? strchr(at + 1, *at) : NULL;
 
@@ -61,13 +69,15 @@ static const char *public_end(const char *text, const char *at)
         return NULL;
     if (quotes_command(at, close) || ANY_OF(public_after, LENGTH_OF(public_after), words, follows(text, at, *words)))
         return close + 1;
+    if (audience == FOR_SUPPORT && ANY_OF(names_after, LENGTH_OF(names_after), words, follows(text, at, *words)))
+        return close + 1;
     return NULL;
 }
 
 /* Skips single quotation marks that are the message's own: an apostrophe, or those around a public name. */
 static const char *skip_own_marks(const char *text, const char *at)
 {
-    const char *end = *at == '\'' ? public_end(text, at) : NULL;
+    const char *end = *at == '\'' ? public_end(text, at, FOR_ANYBODY) : NULL;
 
     if (*at == '\'' && isalnum((unsigned char)at[-1]) && isalnum((unsigned char)at[1]))
         return at + 1;
@@ -98,19 +108,24 @@ static const char *quotation_end(const char *text, const char *at)
     return end != NULL && doubles % 2 == 0 ? end : at;
 }
 
+static bool begins_output(const char *text, const char *at)
+{
+    return follows(text, at, ": ") && ANY_OF(before_output, LENGTH_OF(before_output), words,
+                                             memmem(text, (size_t)(at - text), *words, strlen(*words)) != NULL);
+}
+
 /* The end of the value that begins at `at`, or `at` if none does. */
-static const char *value_end(const char *text, const char *at)
+static const char *value_end(const char *text, const char *at, enum audience audience)
 {
     size_t word = strcspn(at, " "), digits = strspn(at, "-0123456789.e+");
-    const char *ended = follows(text, at, ": ") ? strstr(text, "ended with status ") : NULL;
 
-    if (ended != NULL && ended < at) /* a program's own output follows */
+    if (begins_output(text, at))
         return at + strlen(at);
     if (at > text && isalnum((unsigned char)at[-1]))
         return at;
     if (begins_with_any(at, quotes, LENGTH_OF(quotes)) > 0)
         return quotation_end(text, at);
-    if (*at == '/' && word > 1 && (at == text || at[-1] == ' '))
+    if (audience == FOR_ANYBODY && *at == '/' && word > 1 && (at == text || at[-1] == ' '))
         return at + word - (strchr(":;,", at[word - 1]) != NULL);
     if (digits > 0 && follows(text, at, "(") && at[digits] == ')' && strstr(text, "max_connections (") != NULL)
         return at + digits;
@@ -119,12 +134,12 @@ static const char *value_end(const char *text, const char *at)
     return at;
 }
 
-void conceal_text(const char *text, struct buf *out)
+void conceal_text(const char *text, enum audience audience, struct buf *out)
 {
     for (const char *at = text, *end; *at != '\0'; at = end) {
-        const char *shown_end = public_end(text, at);
+        const char *shown_end = public_end(text, at, audience);
 
-        end = shown_end != NULL ? shown_end : value_end(text, at);
+        end = shown_end != NULL ? shown_end : value_end(text, at, audience);
         if (shown_end == NULL && end > at) {
             buf_printf(out, TEXT_CONCEALED);
             continue;
@@ -165,10 +180,10 @@ static json_t *conceal_backup(json_t *section)
     return json_incref(json_object_get(shown, "backup"));
 }
 
-static json_t *conceal_value(const char *key, json_t *value, const json_t *parameters)
+static json_t *conceal_value(const char *key, json_t *value, const json_t *parameters, enum audience audience)
 {
     json_t *copy;
-    buf_auto text = {.max = HTTP_OUT_MAX};
+    buf_auto text = {.max = CONCEALED_MAX};
 
     if (text_listed(public_fields, key))
         return json_incref(value);
@@ -183,28 +198,18 @@ static json_t *conceal_value(const char *key, json_t *value, const json_t *param
     copy = json_is_object(value) ? json_object() : json_is_array(value) ? json_array()
                                                                         : NULL;
     EACH_PAIR(value, name, item)
-        json_object_set_new(copy, name, conceal_value(name, item, parameters));
+        json_object_set_new(copy, name, conceal_value(name, item, parameters, audience));
     EACH_ITEM(value, item)
-        json_array_append_new(copy, conceal_value(key, item, parameters));
+        json_array_append_new(copy, conceal_value(key, item, parameters, audience));
     if (json_is_object(value) || json_is_array(value))
         return copy;
     if (!json_is_string(value) || strchr(json_string_value(value), ' ') == NULL)
         return json_incref(value);
-    conceal_text(json_string_value(value), &text);
+    conceal_text(json_string_value(value), audience, &text);
     return json_string(buf_cstr(&text));
 }
 
-json_t *conceal_json(const struct http *h, json_t *value)
+json_t *conceal_document(json_t *document, const json_t *parameters, enum audience audience)
 {
-    const json_t *parameters = json_object_get(agent_dynconf(h->agent)->postgresql, "parameters");
-    json_t *copy = value != NULL ? conceal_value("", value, parameters) : NULL;
-
-    json_decref(value);
-    return copy;
-}
-
-/* The allowlist counts too, or a caller outside it could try passwords here. */
-bool conceal_needed(const struct http_request *r)
-{
-    return !access_authenticated(r) || access_judge(r->http->access, r, true) != ACCESS_GRANTED;
+    return document != NULL ? conceal_value("", document, parameters, audience) : NULL;
 }

@@ -71,7 +71,7 @@ def patronis_programs_are_links(cluster, leader, writers):
 
 
 def the_api_changes_the_configuration(cluster, leader, writers):
-    cluster.patch({"mine": {"a": 1}, "postgresql": {"parameters": {"work_mem": "5MB"}}}, node=cluster.standbys()[0])
+    cluster.patch({"mine": {"a": True}, "postgresql": {"parameters": {"work_mem": "5MB"}}}, node=cluster.standbys()[0])
     for node in cluster.nodes:
         wait_for(lambda: node.value("show work_mem") == "5MB", f"work_mem on {node}")
     cluster.patch({"mine": None})
@@ -132,7 +132,7 @@ def test_adopted_cluster(make_cluster):
         f"create role rewind_user login superuser password 'rewind {PASSWORD}'")
     second.clone(first)
     second.start("wal_log_hints=on")
-    found = {"ttl": 30, "loop_wait": 2, "postgresql": {"parameters": {"work_mem": "5MB"}}, "mine": [1]}
+    found = {"ttl": 30, "loop_wait": 2, "postgresql": {"parameters": {"work_mem": "5MB"}}, "mine": [True]}
     for node in cluster.nodes:
         path = Path(node.data, "patroni.dynamic.json")
         path.write_text(json.dumps(found | {"pause": True}))

@@ -413,7 +413,7 @@ static const struct row rows[] = {
     {"PATCH", "/config", NULL, "{\"ttl\": 3}", NULL, 200, NULL, "\"ttl\": 3"},
     {"PATCH", "/config", NULL, "{\"ttl\": 3}", outcome_timeout, 200, NULL, NULL}, /* no write */
     {"PATCH", "/config", NULL, "{\"our_own\": {\"key\": [1, 2.5]}}", NULL, 200, NULL,
-     "\"our_own\": {\"key\": [1, 2.5]}"},
+     "\"our_own\": {\"key\": [\"[hidden]\", \"[hidden]\"]}"}, /* the caller has no credentials */
     {"PATCH", "/config", NULL, "{\"ttl\": \"soon\"}", NULL, 400, NULL, "ttl"},
     {"PATCH", "/config", NULL, "{\"postgresql\": {\"use_slots\": []}}", NULL, 400, NULL,
      "postgresql.use_slots"},

@@ -82,7 +82,7 @@ def test_restored_as_a_standby(make_cluster):
 
 def test_dynamic_json_founds_the_cluster(make_cluster):
     cluster, node = used_node(make_cluster)
-    found = {"ttl": 5, "loop_wait": 2, "postgresql": {"parameters": {"max_connections": 77, "work_mem": "5MB"}}, "mine": [1]}
+    found = {"ttl": 5, "loop_wait": 2, "postgresql": {"parameters": {"max_connections": 77, "work_mem": "5MB"}}, "mine": [True]}
     leave(node, json.dumps(found | {"pause": True}))  # which was the way out of the cluster before
     cluster.start()
     leader = cluster.wait_healthy()

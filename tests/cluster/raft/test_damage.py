@@ -11,6 +11,11 @@ from lab.host import init_cluster
 from lab.processes import environment, popen_user, run_user, wait_for
 
 
+def numbered(number):
+    """A change without effect, which a caller without credentials can read back."""
+    return {"warm_rate": 2**27 + number}
+
+
 def flip(path):
     with open(path, "r+b") as file:
         position = len(file.read().rstrip(b"\0")) // 2
@@ -70,7 +75,7 @@ def test_damaged_log_is_reseeded_automatically_once(shared):
 
     def damage():
         for number in range(20):  # so that the members' addresses precede the damage
-            shared.patch({"test_number": number, "test_filler": [0] * 250})
+            shared.patch({**numbered(number), "test_filler": [False] * 100})
         assert victim.stop() == 0
         flip(log)
 
@@ -104,15 +109,15 @@ def test_confirmed_entries_that_a_disk_lost_are_sent_again(shared):
     def reaches(number):
         def reached():
             status, config = victim.rest("/config")
-            return status == 200 and config.get("test_number") == number
+            return status == 200 and numbered(number).items() <= config.items()
 
         wait_for(reached, f"entry {number} at {victim}")
 
-    shared.patch({"test_number": 1})
+    shared.patch(numbered(1))
     reaches(1)
     shutil.copy2(log, kept)
     for number in (2, 3, 4):
-        shared.patch({"test_number": number})
+        shared.patch(numbered(number))
     reaches(4)
     victim.kill_all()
     with open(kept, "rb") as source, open(log, "wb") as target:  # its owner stays

@@ -11,6 +11,7 @@ target_sources(core PRIVATE
   dynconf_stored.c
   key_error.c
   nesting.c
+  secret_settings.c
   value.c)
 target_sources(base PRIVATE
   cluster_description.c
@@ -33,7 +34,6 @@ target_sources(base PRIVATE
   member_login.c
   names.c
   programs.c
-  secret_settings.c
   yaml.c
   yaml_dump.c
   yaml_hint.c)

@@ -4,6 +4,7 @@
 
 #include "rules.h"
 
+#include "module/hold_cancel.h"
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/findings/trials.h"
 #include "pgquorum/base/json.h"
@@ -12,6 +13,7 @@
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/config/managed.h"
+#include "pgquorum/config/secret_settings.h"
 #include "pgquorum/pgdata/pgconf.h"
 
 #include <stdio.h>
@@ -94,7 +96,8 @@ static void judge_altered(struct judgement *j, const struct judge_input *in, con
     struct finding *f;
 
     EACH_PAIR(json_object_get(result, "altered"), name, value) {
-        const char *shown = json_is_string(value) ? json_string_value(value) : "";
+        bool is_harmless = json_is_string(value) && !setting_may_be_secret("postgresql.parameters", name, value);
+        const char *shown = is_harmless ? json_string_value(value) : MODULE_HIDDEN_VALUE; /* anybody reads the advice */
 
         if (strlen(options) + strlen(" -p =") + strlen(name) + strlen(shown) >= sizeof(options))
             break;

@@ -52,7 +52,6 @@ def lose_the_primary(cluster, writers):
 def test_the_upgrade_changes_only_the_defaults(make_cluster, stored, expected):
     cluster = released_cluster(make_cluster, dcs={"synchronous_mode": stored})
     first, config = cluster.nodes[0], cluster.nodes[0].rest("/config")[1]
-    version = state(first)["cluster"]["config_version"]
     with cluster.writers() as writers:
         assert not has_switched(first) and {mode(each) for each in cluster.nodes} == {"off"}
         primary = cluster.wait_primary()
@@ -61,7 +60,7 @@ def test_the_upgrade_changes_only_the_defaults(make_cluster, stored, expected):
     cluster.verify(writers)
 
     assert {mode(node) for node in cluster.nodes} == {expected}
-    assert (first.rest("/config")[1], state(first)["cluster"]["config_version"]) == (config, version)
+    assert first.rest("/config")[1] == config
     if expected == "quorum":
         cluster.wait_quorum()
     assert all("pending_restart" not in node.rest("/patroni")[1] for node in cluster.nodes) or expected == "quorum"

@@ -8,7 +8,7 @@ import pytest
 
 from lab.features.canceled_commits import has_module
 from lab.features.configuration import configure, state
-from lab.features.findings import seen_everywhere
+from lab.features.findings import in_api, seen_everywhere
 from lab.features.releases import TOO_OLD, install, replace_all_in_a_pause, upgrade_all_at_once
 from lab.processes import freeze, wait_for
 
@@ -112,7 +112,7 @@ def test_a_maintenance_window_loads_the_module_and_keeps_a_logical_slot(make_clu
     cluster = released_cluster(make_cluster, dcs=dcs)
     primary = cluster.wait_primary()
     primary.sql("select pg_create_logical_replication_slot('consumer', 'test_decoding')")
-    seen_everywhere(primary, "slot_undeclared", "risk", primary)
+    wait_for(lambda: ("slot_undeclared", "risk", primary.name) in in_api(primary), "the finding")
     upgrade_all_at_once(cluster, cluster.binary)
     wait_for(lambda: all(map(has_module, cluster.nodes)), "the window's restart", 240)
     assert cluster.settle() is primary

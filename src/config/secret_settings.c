@@ -45,15 +45,15 @@ static const char *const id_keys[] = {"backup.authority", "backup.cipher_secret"
 
 static const char *const slot_lists[] = {"slots", "permanent_slots", "permanent_replication_slots", "ignore_slots",
                                          NULL};
-static const char *const harmless_slot_keys[] = {"name",     "type",            "database",    "plugin", "cluster_type",
+static const char *const harmless_slot_keys[] = {"name", "type", "database", "plugin", "cluster_type",
                                                  "keep_max", "keep_max_action", "alarm_after", NULL};
 
 /* clang-format off */
 static const char *const harmless_options[] = {
     "clientcert=", "clientname=", "compat_realm=", "delegate_ident_mapping=", "include_realm=", "issuer=", "krb_realm=",
-    "ldapbasedn=", "ldapbinddn=", "ldapport=", "ldapprefix=", "ldapscheme=", "ldapsearchattribute=", "ldapsearchfilter=",
-    "ldapserver=", "ldapsuffix=", "ldaptls=", "map=", "pam_use_hostname=", "pamservice=", "radiusidentifiers=",
-    "radiusports=", "radiusservers=", "scope=", "upn_username=", "validator=", NULL,
+    "ldapbasedn=", "ldapbinddn=", "ldapport=", "ldapprefix=", "ldapscheme=", "ldapsearchattribute=",
+    "ldapsearchfilter=", "ldapserver=", "ldapsuffix=", "ldaptls=", "map=", "pam_use_hostname=", "pamservice=",
+    "radiusidentifiers=", "radiusports=", "radiusservers=", "scope=", "upn_username=", "validator=", NULL,
 };
 /* clang-format on */
 
@@ -271,7 +271,8 @@ static size_t count_equal(const json_t *list, size_t n, const json_t *value)
 static json_t *find_item(const json_t *given, size_t index, const json_t *stored, const json_t *shown)
 {
     const json_t *wanted = json_array_get(given, index);
-    bool has_all = count_equal(given, json_array_size(given), wanted) == count_equal(shown, json_array_size(shown), wanted);
+    size_t alike_nr = count_equal(shown, json_array_size(shown), wanted);
+    bool has_all = count_equal(given, json_array_size(given), wanted) == alike_nr;
     size_t rank = count_equal(given, index, wanted);
     json_t *found = NULL;
 

@@ -1,5 +1,6 @@
 /* What GET /logs and `doctor --bundle` share: the ends of log files, and the removal of secrets. That is a
- * courtesy to an administrator, and cannot find every one. The bundle is passed on, so it also goes through conceal.h. */
+ * courtesy to an administrator, and cannot find every one. The bundle is passed on, so it also goes through
+ * conceal.h. */
 #ifndef PGQUORUM_SUPPORT_H
 #define PGQUORUM_SUPPORT_H
 

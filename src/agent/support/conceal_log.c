@@ -62,7 +62,10 @@ static bool is_error_of_pgbackrest(const char *line)
 {
     static const char start[] = "ERROR: [";
 
-    return starts_with(line, start) && starts_with(line + strlen(start) + strspn(line + strlen(start), "0123456789"), "]: ");
+    if (!starts_with(line, start))
+        return false;
+    line += strlen(start);
+    return starts_with(line + strspn(line, "0123456789"), "]: ");
 }
 
 static void conceal_server_line(const char *line, struct buf *out)
@@ -95,12 +98,13 @@ void conceal_log(const char *log, enum log_author author, struct buf *out)
 {
     while (*log != '\0') {
         size_t len = strcspn(log, "\n");
-        text_auto *line = strndup(log, len);
+        buf_auto line = {.max = len + 1};
 
-        if (line != NULL && author == BY_AGENT)
-            conceal_agent_line(line, out);
-        else if (line != NULL)
-            conceal_server_line(line, out);
+        buf_append(&line, log, len);
+        if (author == BY_AGENT)
+            conceal_agent_line(buf_cstr(&line), out);
+        else
+            conceal_server_line(buf_cstr(&line), out);
         buf_printf(out, "\n");
         log += len;
         if (*log == '\n')

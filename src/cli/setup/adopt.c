@@ -312,7 +312,7 @@ static void choose_tls(struct adoption *a)
         setup_warn(a->s, "TLS stays off, because ALTER SYSTEM has set ssl or its files; replication is not encrypted");
         return;
     }
-    /* The members cannot verify that certificate. Their own rules ask for SCRAM, so a server can prove itself by that. */
+    /* The members cannot verify that certificate. Their own rules ask for SCRAM, by which a server proves itself. */
     EACH_PAIR(section_at(a->local, "authentication"), name, role) {
         json_object_set_new(role, "sslmode", json_string("require"));
         json_object_set_new(role, "channel_binding", json_string("require"));

@@ -660,8 +660,8 @@ static const char *find_severity(const char *line, const char *severity, const s
 /* The first severity counts, since the message may have the words of another. */
 bool server_log_message(const char *line, struct logged_message *ret)
 {
-    static const char *const english[] = {"DEBUG", "LOG",    "INFO", "NOTICE",  "WARNING", "ERROR",    "FATAL",
-                                          "PANIC", "DETAIL", "HINT", "CONTEXT", "QUERY",   "LOCATION", "STATEMENT"};
+    static const char *const english[] = {"DEBUG", "LOG", "INFO", "NOTICE", "WARNING", "ERROR", "FATAL",
+                                          "PANIC", "DETAIL", "HINT", "CONTEXT", "QUERY", "LOCATION", "STATEMENT"};
     const struct format *format = NULL;
     const char *first = NULL, *text, *time = starts_with(line, "{") ? line + strcspn(line, "0123456789") : line;
 

@@ -1,4 +1,4 @@
-"""A printed libpq string gives no password to a server that cannot prove itself, and connects under every access rule."""
+"""A printed libpq string gives no password to a server that cannot prove itself, and connects under any rule."""
 
 import contextlib
 import socketserver
@@ -46,7 +46,8 @@ def logs_in(uri, **more):
 
 
 def test_strings_bind_the_channel_where_that_works(make_cluster, ldap_port):
-    cluster = init_cluster(make_cluster, size=1, options=["--database", "app", "--pgbouncer"], host_type=LoopbackPooledHost)
+    cluster = init_cluster(make_cluster, size=1, options=["--database", "app", "--pgbouncer"],
+                           host_type=LoopbackPooledHost)
     (node,), made = cluster.nodes, cluster.created
     node.start_pooler()
     password = Path(made["password_file"]).read_text().strip()

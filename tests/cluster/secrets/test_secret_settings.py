@@ -113,7 +113,8 @@ def test_only_what_is_known_to_be_harmless_is_shown(make_cluster):
         with contextlib.suppress(psycopg2.Error):
             node.sql(statement)
     slips = {"archive_comand": f"{MARK}-letter", "pgrst_jwt": f"{MARK}-dot"}
-    assert edit(cluster, "--no-check", parameters=slips, pg_hba=[*rules, f"# {MARK}", RULE.replace("passwd", "pw")])[0] == 0
+    rules += [f"# {MARK}", RULE.replace("passwd", "pw")]
+    assert edit(cluster, "--no-check", parameters=slips, pg_hba=rules)[0] == 0
     wait_for(lambda: "archive_comand" in node.rest("/config-status")[1]["refused"], "the refusal")
     wait_for(lambda: f"{MARK}-comment" in node.whole_log(), "the statements in the log")
     assert leaks(cluster) == []

@@ -92,26 +92,37 @@ static char *compare(const struct report *r, PGconn *conn, const char *index, co
 
 static void check_index(struct report *r, PGconn *conn, const PGresult *indexes, int i)
 {
-    /* The statements that give the functions $1 the search_path of the settings $2, and a pattern for others. */
+    /* The statements that give the functions $1 the search_path of the settings $2 and the schemas $3, and a
+     * pattern for other settings. */
     static const char remedies[] =
-        "SELECT string_agg(format('ALTER FUNCTION %s SET search_path = %s;', f::regprocedure, path), ' '),"
+        "SELECT string_agg(format('ALTER FUNCTION %s SET search_path = %s;', f::regprocedure,"
+        "  concat_ws(', ', path, nullif($3, ''))), ' '),"
         " string_agg(format('ALTER FUNCTION %s SET NAME = VALUE;', f::regprocedure), ' ') FROM unnest($1::oid[]) f,"
         " (SELECT substr(item, strpos(item, '=') + 1) FROM unnest($2::text[]) WITH ORDINALITY u(item, place)"
         "  WHERE item ~ '^search_path=' ORDER BY place DESC LIMIT 1) p(path)";
     const char *owner = result_text(indexes, i, INDEX_OWNER), *name = result_text(indexes, i, INDEX_NAME);
     text_auto *settings = owner_settings(conn, owner, owner);
+    const char *functions = result_text(indexes, i, INDEX_FUNCTIONS);
+    text_auto *left_out = owner_left_out_schemas(conn, owner, functions);
     text_auto *answer = NULL;
     result_auto *remedy = NULL;
 
-    if (settings == NULL) {
+    if (settings == NULL || left_out == NULL) {
         report_line(r, "refused", "cannot read the settings for the index %s: %s", name, SQL_ERROR(conn));
+        return;
+    }
+    remedy = sql_try(conn, SQL_WORDS(remedies, functions, settings, left_out));
+    if (left_out[0] != '\0') {
+        report_line(r, "refused", "the index %s must be rebuilt, but its function may need the schema %s, which the "
+                                  "rebuild of a superuser's table leaves out, since other roles may create objects "
+                                  "there; in that database, run: %s",
+                    name, left_out, result_text(remedy, 0, 0));
         return;
     }
     job_progress("trying the index %s", name);
     answer = compare(r, conn, result_text(indexes, i, INDEX_OID), owner, settings);
     if (answer == NULL || answer[0] == '\0')
         return;
-    remedy = sql_try(conn, SQL_WORDS(remedies, result_text(indexes, i, INDEX_FUNCTIONS), settings));
     if (same_text(answer, "path")) {
         report_line(r, "refused", "the index %s must be rebuilt, but its function needs the session's search_path, "
                                   "which PostgreSQL %u ignores there; in that database, run: %s",

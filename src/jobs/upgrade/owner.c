@@ -47,6 +47,12 @@ PGconn *owner_connect(struct report *r, const char *database)
     " AND coalesce(context = 'user' AND (matters OR NOT pinned), name ~ '[.]' AND name !~ '^pgquorum[.]')"          \
     " ORDER BY name, level > 0, level DESC)"
 
+#define SUPERUSERS \
+    "superusers AS (SELECT r.oid FROM pg_roles r, pg_roles s WHERE s.rolsuper AND pg_has_role(r.oid, s.oid, 'MEMBER'))"
+#define OTHERS_MAY_CREATE                                                                    \
+    "EXISTS (SELECT FROM pg_roles WHERE oid NOT IN (TABLE superusers) AND rolname !~ '^pg_'" \
+    " AND has_schema_privilege(oid, n.oid, 'CREATE'))"
+
 /* A database's owner chooses its search_path. So the functions of a superuser get only those schemas in which nobody
  * else can create a function for them to call. */
 #define TRUSTED_PATH                                                                                             \
@@ -54,17 +60,33 @@ PGconn *owner_connect(struct report *r, const char *database)
     " FROM unnest(string_to_array(value, ',')) WITH ORDINALITY u(item, place), btrim(item) word, pg_namespace n" \
     " WHERE (word IN (nspname, quote_ident(nspname), concat('\"', nspname, '\"'))"                               \
     "  OR (btrim(word, '\"') = '$user' AND nspname = pg_get_userbyid($1)))"                                      \
-    " AND NOT EXISTS (SELECT FROM pg_roles WHERE oid NOT IN (TABLE superusers) AND rolname !~ '^pg_'"            \
-    "  AND has_schema_privilege(oid, n.oid, 'CREATE')))"
+    " AND NOT " OTHERS_MAY_CREATE ")"
 
 char *owner_settings(PGconn *conn, const char *owner, const char *role)
 {
     static const char sql[] =
-        "WITH superusers AS (SELECT r.oid FROM pg_roles r, pg_roles s WHERE s.rolsuper"
-        " AND pg_has_role(r.oid, s.oid, 'MEMBER')), " SETTINGS
+        "WITH " SUPERUSERS ", " SETTINGS
         " SELECT array_agg(name || '=' || CASE WHEN name = 'search_path' AND $1 IN (TABLE superusers)"
         " THEN " TRUSTED_PATH " ELSE value END ORDER BY level, name) FROM settings";
     result_auto *result = sql_try(conn, SQL_WORDS(sql, owner, role));
+
+    return result_ok(result) ? strdup(result_text(result, 0, 0)) : NULL;
+}
+
+/* Without its schema, a type that has an implicit cast silently gets the operators of the other type: citext compares
+ * as text. Any other missing name is an error. A function in C, or with a parsed body, looks up no names,
+ * and citext's own name their schemas. */
+char *owner_left_out_schemas(PGconn *conn, const char *owner, const char *functions)
+{
+    static const char sql[] =
+        "WITH " SUPERUSERS " SELECT string_agg(DISTINCT quote_ident(nspname), ', ')"
+        " FROM pg_proc p JOIN pg_language l ON l.oid = prolang JOIN pg_type a ON a.oid = ANY (proargtypes::oid[])"
+        " JOIN pg_type t ON t.oid IN (a.oid, a.typbasetype) JOIN pg_namespace n ON n.oid = t.typnamespace"
+        " WHERE $1 IN (TABLE superusers) AND p.oid = ANY ($2::oid[]) AND lanname NOT IN ('c', 'internal')"
+        " AND prosrc <> '' AND NOT EXISTS (SELECT FROM unnest(proconfig) item WHERE item ~ '^search_path=')"
+        " AND NOT EXISTS (SELECT FROM pg_depend WHERE (classid, objid, deptype) = (p.tableoid, p.oid, 'e'))"
+        " AND t.oid IN (SELECT castsource FROM pg_cast WHERE castcontext = 'i') AND " OTHERS_MAY_CREATE;
+    result_auto *result = sql_try(conn, SQL_WORDS(sql, owner, functions));
 
     return result_ok(result) ? strdup(result_text(result, 0, 0)) : NULL;
 }

@@ -18,6 +18,9 @@ PGconn *owner_connect(struct report *r, const char *database);
  * search_path is always that of `owner`, whose rights the functions have. Both are OIDs. To be freed; NULL if the query
  * fails. */
 char *owner_settings(PGconn *conn, const char *owner, const char *role);
+/* The schemas that this search_path leaves out for a superuser, although one of `functions`, an array of OIDs, may
+ * compute other keys without them. A list for SET, or ""; to be freed. NULL if the query fails. */
+char *owner_left_out_schemas(PGconn *conn, const char *owner, const char *functions);
 /* Makes such settings. The session must run nothing but REINDEX afterwards. */
 void owner_apply(PGconn *conn, const char *settings);
 /* Runs a block of PL/pgSQL with the rights that REINDEX gives the functions of `owner`, and rolls it back. The block

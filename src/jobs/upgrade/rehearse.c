@@ -101,6 +101,10 @@ static void check_obstacles(struct report *r)
         report_line(r, "refused", "pg_upgrade cannot handle a line break in the name of a database or role; rename %s",
                     report_list(names));
     }
+    if (json_object_size(report_values(r, "SELECT 1 WHERE 'template1' NOT IN (SELECT datname FROM pg_database)")) > 0) {
+        report_line(r, "refused", "pg_upgrade needs the database template1; run `CREATE DATABASE template1 TEMPLATE "
+                                  "template0 IS_TEMPLATE true`");
+    }
 }
 
 static void check_locks(struct report *r)

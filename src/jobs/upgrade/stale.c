@@ -44,8 +44,12 @@ static const char suspects[] =
 static const char partitioned[] =
     "harmless(call) AS ("
     " SELECT format(':(op)?funcid %s [^{]*:inputcollid [0-9]+', oid) FROM pg_proc WHERE oid < 16384"
-    " AND proname IN ('left', 'right', 'substr', 'split_part', 'md5', 'hashtext', 'textcat', 'length',"
-    "  'json_object_field_text', 'jsonb_object_field_text')"
+    " AND (proname IN ('left', 'right', 'split_part', 'md5', 'hashtext', 'textcat', 'length',"
+    "  'json_object_field_text', 'jsonb_object_field_text', 'extract', 'date_part', 'date_trunc', 'timezone')"
+    "  OR prosrc IN ('text_substr', 'text_substr_no_len'))" /* substring() with a pattern does not ignore it */
+    /* A field of a jsonb column, whose type counts only where its values are compared. */
+    " UNION ALL SELECT format(':(op)?funcid %s [^{]*[{]VAR [^}]*', oid) FROM pg_proc"
+    " WHERE oid < 16384 AND proname = 'jsonb_object_field_text'"
     " UNION ALL SELECT format(':(op)?funcid %s ', p.oid) FROM pg_proc p WHERE p.oid >= 16384 AND prokind = 'f'"
     " AND EXISTS (SELECT FROM pg_depend"
     "  WHERE (classid, refclassid, refobjid) = ('pg_class'::regclass, p.tableoid, p.oid)"

@@ -342,12 +342,24 @@ def test_line_breaks_in_names(make_member):
     assert "a line break" in said and r'"a\nb"' in said and r'"c\rd"' in said
 
 
-def test_indexes_of_another_icu(make_member):
-    """It begins with the system's PostgreSQL, for its ICU. That is checked whether or not the schema restores."""
-    member = make_member(major(), 18, programs=bin_dir())
+def skip_without_another_icu(member):
     libraries = [run(["ldd", f"{programs}/postgres"]).stdout for programs in (member.programs, programs_of(18))]
     if len({re.search(r"libicuuc\S*", listed)[0] for listed in libraries}) == 1:
         pytest.skip("both versions use the same ICU")
+
+
+def test_a_missing_template1_is_refused(make_member):
+    """pg_upgrade logs in there, so it would fail only in the pause."""
+    member = make_member(17, 18)
+    member.sql("alter database template1 is_template false", "drop database template1")
+    member.sql(member.lines("rehearse", "refused").split("`")[1])
+    assert member.lines("rehearse", "risk") == ""
+
+
+def test_indexes_of_another_icu(make_member):
+    """It begins with the system's PostgreSQL, for its ICU. That is checked whether or not the schema restores."""
+    member = make_member(major(), 18, programs=bin_dir())
+    skip_without_another_icu(member)
     member.sql('create table t (a text collate "de-x-icu" primary key, b text unique)')
     result = member.job("rehearse")
     assert result["other_icu"] and result["stale_indexes"] == "public.t_pkey in postgres"
@@ -529,6 +541,22 @@ def test_a_function_that_needs_the_search_path(make_member):
     assert "2 index(es) could miss rows" in member.lines("rehearse", "risk")
 
 
+def test_a_superusers_function_of_citext_in_an_open_schema(make_member):
+    """Without that schema, citext compares as text, and nothing fails. Other functions there are no obstacle."""
+    member = make_member(13, 18)
+    hire_clerk(member)
+    member.sql("create extension citext", "create table t as select 'a' as a, 'Zoe'::citext as b",
+               "create function is_zoe(citext) returns bool immutable language plpgsql as "
+               "$$ begin return $1 = 'zoe'; end $$", "create index differs on t (a) where is_zoe(b)",
+               "create function loud(text) returns text immutable language plpgsql as 'begin return upper($1); end'",
+               "create index on t (loud(b)) where split_part(b, '@', 2) <> ''")
+    (said,) = member.lines("rehearse", "refused").splitlines()
+    member.sql(said.split("run: ")[1])
+    assert "2 index(es) could miss rows" in member.lines("rehearse", "risk")
+    assert "differs" in rebuilt(member)
+    assert query(member.dsn(), "set enable_seqscan = off", "select a from t where is_zoe(b)") == [("a",)]
+
+
 def test_keys_that_depend_on_who_writes_are_refused(make_member):
     """A role that only reads is no obstacle, nor is a writer's setting that leaves the keys alone."""
     member = make_member(17, 18)
@@ -601,6 +629,19 @@ def test_which_partitions_are_refused(make_member):
                    f"create table p{n} partition of t{n} for values {bounds[key.split()[0]]}")
     said = member.lines("rehearse", "refused")
     assert set(re.findall(r"public\.(\w+)", said)) == {f"t{n}" for n in range(len(affected))}, said
+
+
+def test_partitions_by_time_or_tenant_are_not_refused(make_member):
+    """A word such as 'month' gives the call a collation, which it ignores. The system's PostgreSQL has another ICU."""
+    member = make_member(major(), 18, "--encoding=UTF8", "--locale-provider=icu", "--icu-locale=en", programs=bin_dir())
+    skip_without_another_icu(member)
+    keys = ["range (extract(year from day))", "list (date_part('month', day))", "range (date_trunc('month', local))",
+            "range (((moment at time zone 'UTC')::date))", "list (substring(a, 1, 2))", "list ((doc->>'tenant'))"]
+    for n, key in enumerate(keys + ["list (substring(a from '[[:alpha:]]'))"]):
+        bounds = "in (null)" if key.startswith("list") else "from (minvalue) to (maxvalue)"
+        member.sql(f"create table t{n} (a text, day date, local timestamp, moment timestamptz, doc jsonb) "
+                   f"partition by {key}", f"create table p{n} partition of t{n} for values {bounds}")
+    assert re.findall(r"public\.(\w+)", member.lines("rehearse", "refused")) == [f"t{len(keys)}"]
 
 
 def test_stored_vectors_that_are_stemmed_differently_are_named(make_member):

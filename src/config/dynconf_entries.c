@@ -43,8 +43,8 @@ static enum key_fault check_key(const char *prefix, const char *name, const json
     }
     buf_printf(advice, "unknown key");
     near = config_key_near(path);
-    if (near == NULL)
-        return FAULT_FOREIGN;
+    if (near == NULL) /* an entry of ignore_slots would match more slots without it, or all */
+        return strcmp(prefix, MATCHER_PREFIX) == 0 ? FAULT_MISTAKE : FAULT_FOREIGN;
     buf_printf(advice, "; did you mean %s?", near + strlen(prefix));
     return FAULT_MISTAKE;
 }

@@ -342,6 +342,7 @@ static void test_keys_of_entries(void **state)
         {"{\"slots\": {\"a\": {\"cluster_type\": \"master\"}}}",
          "slots.a.cluster_type: ignored; expected one of primary, standby\n", true},
         {"{\"ignore_slots\": [{\"nmae\": \"a\"}]}", "ignore_slots.nmae: ignored; unknown key; did you mean name?\n", true},
+        {"{\"ignore_slots\": [{\"slot_name\": \"a\"}]}", "ignore_slots.slot_name: ignored; unknown key\n", true},
         {"{\"slots\": {\"a\": {\"owner\": \"sales\"}}}", "slots.a.owner: ignored; unknown key\n", false},
         {"{\"slots\": {\"a\": {\"two\\nlines\": 1}}}", "slots.a.two: ignored; unknown key\n", false},
         {"{\"slots\": {\"a\": {\"type\": \"logical\", \"database\": \"d\", \"plugin\": \"p\", \"keep_max\": \"1TB\","

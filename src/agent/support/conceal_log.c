@@ -14,6 +14,8 @@
 #include <stdlib.h>
 #include <string.h>
 
+#define RAISED " at RAISE"
+
 /* clang-format off */
 /* How the server's reports of its own work begin. They count only with the severity LOG. */
 static const char *const reports[] = {
@@ -57,6 +59,28 @@ static bool is_servers_own(const struct logged_message *m)
     return starts_with_any(m->text, errors) || (same_text(m->severity, "LOG") && starts_with_any(m->text, reports));
 }
 
+/* A function's message may begin like one of the server's. Its context tells them apart. That is in the same line of a
+ * structured log, or else in one of the message's next lines. */
+static bool is_raised(const char *log)
+{
+    static const char *const before_context[] = {"DETAIL", "HINT", NULL};
+
+    for (const char *at = log; *at != '\0'; at += strspn(at, "\n")) {
+        size_t len = strcspn(at, "\n");
+        bool has_context = memmem(at, len, RAISED, strlen(RAISED)) != NULL;
+        buf_auto line = {.max = len + 1};
+        struct logged_message m;
+
+        buf_append(&line, at, len);
+        if (at == log && has_context)
+            return true;
+        if (at > log && server_log_message(buf_cstr(&line), &m) && !text_listed(before_context, m.severity))
+            return has_context && same_text(m.severity, "CONTEXT");
+        at += len;
+    }
+    return false;
+}
+
 /* As in "ERROR: [082]: WAL segment ... was not archived". */
 static bool is_error_of_pgbackrest(const char *line)
 {
@@ -68,7 +92,8 @@ static bool is_error_of_pgbackrest(const char *line)
     return starts_with(line + strspn(line, "0123456789"), "]: ");
 }
 
-static void conceal_server_line(const char *line, struct buf *out)
+/* `log` begins with `line`. */
+static void conceal_server_line(const char *line, const char *log, struct buf *out)
 {
     struct logged_message m;
 
@@ -78,7 +103,7 @@ static void conceal_server_line(const char *line, struct buf *out)
         buf_printf(out, TEXT_CONCEALED);
     } else {
         buf_printf(out, "%s%s:  ", m.prefix, m.severity);
-        conceal_text(is_servers_own(&m) ? m.text : TEXT_CONCEALED, FOR_SUPPORT, out);
+        conceal_text(is_servers_own(&m) && !is_raised(log) ? m.text : TEXT_CONCEALED, FOR_SUPPORT, out);
     }
 }
 
@@ -104,7 +129,7 @@ void conceal_log(const char *log, enum log_author author, struct buf *out)
         if (author == BY_AGENT)
             conceal_agent_line(buf_cstr(&line), out);
         else
-            conceal_server_line(buf_cstr(&line), out);
+            conceal_server_line(buf_cstr(&line), log, out);
         buf_printf(out, "\n");
         log += len;
         if (*log == '\n')

@@ -26,6 +26,7 @@
 #include <unistd.h>
 
 enum { BUNDLE_MS = 120000,
+       MESSAGE_LINES = 4, /* up to its context, after a detail and a hint */
        PART_BYTES = 8 << 20 };
 
 struct bundle {
@@ -42,12 +43,18 @@ static void write_title(const struct bundle *b, const char *whose, const char *t
 }
 
 /* The cluster's own secrets are also removed by their value, in case a harmless message has one as a name. */
-static void write_lines(const struct bundle *b, const char *text, enum log_author author)
+static void filter_lines(const struct bundle *b, const char *text, enum log_author author, struct buf *out)
 {
     json_auto_t *redacted = support_redact(text, b->secrets, author == BY_OTHERS);
+
+    conceal_log(redacted != NULL ? json_string_value(redacted) : "out of memory", author, out);
+}
+
+static void write_lines(const struct bundle *b, const char *text, enum log_author author)
+{
     buf_auto shown = {.max = PART_BYTES};
 
-    conceal_log(redacted != NULL ? json_string_value(redacted) : "out of memory", author, &shown);
+    filter_lines(b, text, author, &shown);
     fputs(buf_cstr(&shown), b->file);
 }
 
@@ -124,19 +131,47 @@ static void write_member(struct bundle *b, const json_t *member)
 }
 
 /* The unit's journal also has the output of PostgreSQL and of callbacks. Only the name of its process tells those from
- * the agent's. A message with control characters is no JSON string, and is left out. */
-static void write_journal_entry(const struct bundle *b, const char *line, size_t len)
+ * the agent's. */
+static bool is_by_agent(const json_t *entry)
 {
-    json_auto_t *entry = json_loadb(line, len, 0, NULL);
-    const char *program = member_text(entry, "_COMM"), *message = member_text(entry, "MESSAGE");
-    bool is_agent = starts_with(program, "pgquorum") || same_text(program, "systemd");
+    return starts_with(member_text(entry, "_COMM"), "pgquorum") || member_is(entry, "_COMM", "systemd");
+}
+
+/* Each line of PostgreSQL's message is an entry, and the later ones decide whether the first is shown. */
+static void write_journal_entry(const struct bundle *b, const json_t *entries, size_t index)
+{
+    const json_t *entry = json_array_get(entries, index);
+    buf_auto lines = {.max = PART_BYTES}, shown = {.max = PART_BYTES};
     char time[COPY_TIME_LEN];
 
-    if (message[0] == '\0' || message[0] == '\t') /* a tab continues a message of PostgreSQL */
-        return;
     fprintf(b->file, "%s %s: ", copy_time_text(strtoull(member_text(entry, "__REALTIME_TIMESTAMP"), NULL, 10), time),
-            program);
-    write_lines(b, message, is_agent ? BY_AGENT : BY_OTHERS);
+            member_text(entry, "_COMM"));
+    if (is_by_agent(entry)) {
+        write_lines(b, member_text(entry, "MESSAGE"), BY_AGENT);
+        return;
+    }
+    for (size_t i = index; i < index + MESSAGE_LINES; i++)
+        buf_printf(&lines, "%s\n", member_text(json_array_get(entries, i), "MESSAGE"));
+    filter_lines(b, buf_cstr(&lines), BY_OTHERS, &shown);
+    fprintf(b->file, "%.*s\n", (int)strcspn(buf_cstr(&shown), "\n"), buf_cstr(&shown));
+}
+
+/* A message with control characters is no JSON string, and is left out. */
+static void write_journal(const struct bundle *b, const char *line)
+{
+    json_auto_t *entries = json_array();
+
+    while (*line != '\0') {
+        size_t len = strcspn(line, "\n");
+        json_auto_t *entry = json_loadb(line, len, 0, NULL);
+        const char *message = member_text(entry, "MESSAGE");
+
+        if (message[0] != '\0' && message[0] != '\t') /* a tab continues a message of PostgreSQL */
+            json_array_append(entries, entry);
+        line += len + strspn(line + len, "\n");
+    }
+    for (size_t i = 0; i < json_array_size(entries); i++)
+        write_journal_entry(b, entries, i);
 }
 
 /* Writes this host's log files and journal, which need no running agent and reach back before its start. */
@@ -147,20 +182,13 @@ static void write_this_host(struct bundle *b)
     const struct config *config = b->cli->config;
     json_auto_t *logs = json_object();
     buf_auto journal = {.max = PART_BYTES};
-    const char *line;
 
     support_read_logs(logs, config->log.dir, config->postgresql.data_dir,
                       b->cli->config_owner != 0 ? b->cli->config_owner : geteuid());
     write_logs(b, "this host", logs);
     write_title(b, "this host", "journal");
     (void)program_run(&(struct program){.argv = argv, .capture = CAPTURE_STDOUT, .silence_ms = CLI_CALL_MS}, &journal);
-    line = buf_cstr(&journal);
-    while (*line != '\0') {
-        size_t len = strcspn(line, "\n");
-
-        write_journal_entry(b, line, len);
-        line += len + strspn(line + len, "\n");
-    }
+    write_journal(b, buf_cstr(&journal));
 }
 
 /* The configuration file of `init` names only this host, but the Raft directory knows the others. */

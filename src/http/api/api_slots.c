@@ -3,6 +3,8 @@
 #include "pgquorum/pgdata/pgparse.h"
 #include "pgquorum/agent/slots_members.h"
 #include "pgquorum/agent/slots_undeclared.h"
+#include "pgquorum/base/scoped.h"
+#include "pgquorum/config/secret_settings.h"
 
 #include <string.h>
 
@@ -231,11 +233,14 @@ void api_slots(struct http_request *r)
     struct agent_member members[MEMBERS_MAX];
     unsigned n = agent_members(h->agent, members, MEMBERS_MAX);
     json_t *document = json_object(), *slots = json_object();
+    /* A row repeats its declaration, in which a key that we do not know may hold anything. */
+    json_auto_t *config = json_pack("{s:O*}", "slots", agent_dynconf(h->agent)->slots);
+    json_auto_t *shown = secret_settings_hide(config);
     struct ha_view view;
     bool all = true;
 
     agent_view(h->agent, &view);
-    EACH_PAIR(agent_dynconf(h->agent)->slots, name, declared) {
+    EACH_PAIR(json_object_get(shown, "slots"), name, declared) {
         bool safe;
 
         json_add(slots, name, slot_row(h, name, declared, members, n, &view, &safe));

@@ -63,6 +63,7 @@ def test_no_route_and_no_notification_has_a_planted_secret(make_cluster):
         receiver.subscribe(cluster)
         assert primary.rest("/config")[1] == json.loads(send(primary, "GET", None)[1]), "`init` stores nothing hidden"
         status, text = edit(cluster, "-s", "alarm_failing_after=1", "-s", f"mine.token={MARK}-mine",
+                            "-s", f"slots.feed.token={MARK}-slot",
                             parameters=PARAMETERS, pg_hba=[*rules, RULE], before_stop=f"{FAILS}-stop",
                             callbacks={"on_start": f"{FAILS}-start"}, wal_g={"command": "true", "key": f"{MARK}-key"})
         assert status == 0, text
@@ -87,7 +88,8 @@ def test_no_route_and_no_notification_has_a_planted_secret(make_cluster):
     assert f"{MARK}-jwt" in cluster.cli("show-config").stdout
     assert f"{MARK}-jwt" in send(primary, "GET", None)[1]
 
-    assert edit(cluster, "-s", "mine=null", parameters=dict.fromkeys([*PARAMETERS, *refused, "app.salt"]),
+    assert edit(cluster, "-s", "mine=null", "-s", "slots=null",
+                parameters=dict.fromkeys([*PARAMETERS, *refused, "app.salt"]),
                 pg_hba=rules, before_stop=None, callbacks=None, wal_g=None)[0] == 0
     assert leaks(cluster) == []
 
@@ -120,7 +122,9 @@ def test_only_what_is_known_to_be_harmless_is_shown(make_cluster):
     assert leaks(cluster) == []
 
     journal = with_journal(cluster, ("pgquorum", "promoted: timeline 7"), ("notify.sh", f"calling {MARK}-script"),
-                           ("tee", f'LOG:  parameter "app.salt" changed to "{MARK}-journal"'))
+                           ("tee", f'LOG:  parameter "app.salt" changed to "{MARK}-journal"'),
+                           ("tee", f"LOG:  received {MARK}-raised"),
+                           ("tee", "CONTEXT:  PL/pgSQL function f() line 1 at RAISE"))
     cluster.cli("doctor", "--bundle", "bundle.txt", env=journal)
     bundle = Path(cluster.directory, "bundle.txt").read_text()
     assert [line for line in bundle.splitlines() if MARK in line] == []

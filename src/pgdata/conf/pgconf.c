@@ -509,6 +509,8 @@ json_t *pgconf_parameters(const struct pgconf_in *in, struct buf *warnings)
      * everything, or starts it again by its own rules; the postmaster would recover and open alone. In maintenance mode
      * it should. */
     rv |= put_default(out, "restart_after_crash", in->paused ? "on" : "off");
+    if (in->major >= 19) /* where it is on: it would log the values of statements behind a commit that waits */
+        rv |= put_default(out, "log_lock_waits", "off");
     if (gives_feedback(in)) { /* the primary cannot remove a dead row before the next status message */
         rv |= put_default(out, "hot_standby_feedback", "on");
         rv |= put_default(out, "wal_receiver_status_interval", "1s");

@@ -57,7 +57,6 @@ def keep_writing(session):
 def test_only_ordinary_errors_have_their_statements(make_cluster, major):
     cluster = with_long_lease(init_cluster(make_cluster, size=1, bin_dir=programs_of(major)))
     configure(cluster, "-s", "synchronous_mode=off", "-p", "log_min_error_statement=warning",
-              "-p", "log_lock_waits=off",  # on from version 19
               *["-p", "log_parameter_max_length_on_error=-1"] * (major >= 13))
     node = cluster.settle()
     node.sql(SCHEMA)

@@ -12,6 +12,9 @@
 #define MODULE_HOLDS_ALL "pgquorum.commit_module_holds_all"
 /* Likewise, if it also holds consumers that poll with SQL, and the reports of subscriptions. That of 0.8.0 does not. */
 #define MODULE_HOLDS_CONSUMERS "pgquorum.commit_module_holds_consumers"
+/* The module sets this one to MODULE_REVISION. Raise that number when a change is worth a restart of every server. */
+#define MODULE_REVISION_PARAMETER "pgquorum.commit_module_revision"
+#define MODULE_REVISION "1"
 /* The agent sets this one to "on" in postgresql.conf while it chooses the synchronous standbys. */
 #define MODULE_MANAGED_SET "pgquorum.manages_synchronous_set"
 /* Likewise, unless postgresql.allow_alter_system is set. So a server that has left pgquorum refuses nothing. */

@@ -122,4 +122,5 @@ void _PG_init(void) /* NOLINT(bugprone-reserved-identifier): PostgreSQL's name *
         SetConfigOption(MODULE_HAS_GATE, proof, ABI_PGC_POSTMASTER, ABI_PGC_S_ARGV);
     SetConfigOption(MODULE_HOLDS_ALL, proof, ABI_PGC_POSTMASTER, ABI_PGC_S_ARGV);
     SetConfigOption(MODULE_HOLDS_CONSUMERS, proof, ABI_PGC_POSTMASTER, ABI_PGC_S_ARGV);
+    SetConfigOption(MODULE_REVISION_PARAMETER, MODULE_REVISION, ABI_PGC_POSTMASTER, ABI_PGC_S_ARGV);
 }

@@ -8,6 +8,7 @@ from lab.features.configuration import configure
 from lab.features.procedures import everywhere, restart_agent
 from lab.features.releases import LAST, install
 from lab.host import Host
+from lab.processes import wait_for
 from lab.story import taken_over, under_load, unnoticed
 
 
@@ -33,6 +34,10 @@ def test_last_release(make_cluster):
 
 def version(node):
     return node.rest("/patroni")[1]["pgquorum"]["version"]
+
+
+def has_older_module(node):
+    return "commit_module" in node.rest("/patroni")[1].get("pending_restart_reason", ())
 
 
 def replace_agent(node, program, leader, writers):
@@ -76,3 +81,4 @@ def a_host_goes_back_and_all_are_upgraded(cluster, leader, writers):
         if node.binary != cluster.binary:
             replace_agent(node, cluster.binary, leader, writers)
     assert LAST not in map(version, cluster.nodes)
+    wait_for(lambda: sum(map(has_older_module, cluster.nodes)) == 1, "a pending restart where the release has started")

@@ -63,7 +63,8 @@ def test_the_upgrade_changes_only_the_defaults(make_cluster, stored, expected):
     assert first.rest("/config")[1] == config
     if expected == "quorum":
         cluster.wait_quorum()
-    assert all("pending_restart" not in node.rest("/patroni")[1] for node in cluster.nodes) or expected == "quorum"
+    pending = {name for node in cluster.nodes for name in node.rest("/patroni")[1].get("pending_restart_reason", ())}
+    assert pending <= {"commit_module"} or expected == "quorum"
     assert {node.status("/async") for node in cluster.standbys()} == {503 if expected == "quorum" else 200}
     with cluster.writers() as writers:
         writers.wait_writes()

@@ -108,6 +108,7 @@ void commit_module_server_started(struct pg *pg)
     pg->facts.holds_all = pg->facts.holds_consumers = false;
     pg->commit_module.loaded = false;
     pg->commit_module.has_gate = false;
+    pg->commit_module.outdated = false;
     pg->commit_module.tried = false;
 }
 
@@ -121,22 +122,21 @@ void commit_module_status_read(struct pg *pg)
     pg->commit_module.has_gate = strcmp(monitor_text(pg, COL_MODULE_HAS_GATE), proof) == 0;
     pg->facts.holds_all = strcmp(monitor_text(pg, COL_MODULE_HOLDS_ALL), proof) == 0;
     pg->facts.holds_consumers = strcmp(monitor_text(pg, COL_MODULE_HOLDS_CONSUMERS), proof) == 0;
+    pg->commit_module.outdated =
+        pg->commit_module.loaded && strverscmp(monitor_text(pg, COL_MODULE_REVISION), MODULE_REVISION) < 0;
     pg->commit_module.tried = shown[0] != '\0';
 }
 
 void commit_module_configure(struct pg *pg, const struct dynconf *dynconf)
 {
     struct commit_module *module = &pg->commit_module;
-    bool synchronous = dynconf->sync_mode != SYNC_OFF;
-    bool worth_restart = synchronous || json_given(dynconf->document, "hold_commit_cancel") != NULL;
-    bool changes = module->wanted != dynconf->hold_commit_cancel || module->worth_restart != worth_restart ||
-                   module->synchronous != synchronous;
+    bool worth_restart = dynconf->sync_mode != SYNC_OFF || json_given(dynconf->document, "hold_commit_cancel") != NULL;
+    bool changes = module->wanted != dynconf->hold_commit_cancel || module->worth_restart != worth_restart;
 
     if (pg->facts.run == PG_RUN_UP && changes)
         pg->settings.pending_changed = true; /* it is in no file, so no reload would tell */
     module->wanted = dynconf->hold_commit_cancel;
     module->worth_restart = worth_restart;
-    module->synchronous = synchronous;
 }
 
 /* After a failed try nothing is pending, or each maintenance window would restart this server in vain. A module that
@@ -159,7 +159,7 @@ void commit_module_pending(const struct pg *pg, json_t *reasons)
     if (restart_would_help(pg)) {
         json_add(reasons, "hold_commit_cancel",
                  json_pack("{s:s, s:s}", "old_value", wanted ? "off" : "on", "new_value", wanted ? "on" : "off"));
-    } else if (pg->commit_module.synchronous && pg->facts.holds_all && !pg->facts.holds_consumers) {
+    } else if (pg->commit_module.outdated) {
         json_add(reasons, "commit_module", json_pack("{s:s, s:s}", "old_value", "old", "new_value", "new"));
     }
 }

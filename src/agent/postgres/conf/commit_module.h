@@ -14,7 +14,7 @@ struct commit_module {
     bool wanted;        /* hold_commit_cancel */
     bool worth_restart; /* commits wait for a standby, or the owner has set that key */
     bool tried;         /* the running server was started with that setting, whether or not it got the module */
-    bool synchronous;   /* the module holds consumers only in such a mode */
+    bool outdated;      /* its module is of an earlier MODULE_REVISION */
     bool loaded;        /* it has a module of any release; only pg_facts.holds_all says what that can do */
     bool has_gate;      /* that module can hold new transactions before a planned stop */
 };

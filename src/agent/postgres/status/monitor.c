@@ -87,6 +87,7 @@ static void ask(struct pg *pg);
     " current_setting('" MODULE_HAS_GATE "', true),"                                               \
     " current_setting('" MODULE_HOLDS_ALL "', true),"                                              \
     " current_setting('" MODULE_HOLDS_CONSUMERS "', true),"                                        \
+    " current_setting('" MODULE_REVISION_PARAMETER "', true),"                                     \
     " current_setting('archive_mode'),"                                                            \
     " current_setting('restore_command', true),"                                                   \
     " (extract(epoch FROM pg_conf_load_time()) * 1000000)::bigint,"                                \

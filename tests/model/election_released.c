@@ -1,5 +1,6 @@
 /* The lag rule of release 0.8.0, where it differs from the present one: at command format 1, and wherever an origin is
- * unknown, it estimates from the history record and bare LSNs. The scope `stored` begins with the states that it leaves. */
+ * unknown, it estimates from the history record and bare LSNs. The scope `stored` begins with the states that it
+ * leaves. */
 
 #include "election_model.h"
 

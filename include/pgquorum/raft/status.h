@@ -190,10 +190,10 @@ enum damage_state { /* damage.h. Stored, and on the wire: add at the end only. *
     DAMAGE_REPLACED,
 };
 
-/* What the comparison with the other members has shown. Stored, and on the wire: add at the end only. */
 /* Whether a primary has unlogged relations. It searches for them only during a procedure that may restart it. */
 enum unlogged { UNLOGGED_UNKNOWN, UNLOGGED_NONE, UNLOGGED_SOME };
 
+/* What the comparison with the other members has shown. Stored, and on the wire: add at the end only. */
 enum completeness {
     DATA_UNCOMPARED, /* new data, or no other member to compare with */
     DATA_COMPLETE,

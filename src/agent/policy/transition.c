@@ -148,7 +148,8 @@ static void convert(const struct ha_view *v, struct ha_plan *plan)
         plan->role = HA_LEND;
 }
 
-/* Keeps an upgraded standby from starting before it can copy the primary's logical slots. Returns true while it waits. */
+/* Keeps an upgraded standby from starting before it can copy the primary's logical slots. Returns true while it
+ * waits. */
 static bool awaits_slots(const struct ha_view *v, struct ha_plan *plan)
 {
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
@@ -157,7 +158,9 @@ static bool awaits_slots(const struct ha_view *v, struct ha_plan *plan)
     if (v->last.reclaimed_ms == 0 || v->now_ms >= until_ms || v->pg->data != PG_DATA_USED ||
         v->pg->run != PG_RUN_NONE || v->pg->order != PG_ORDER_NONE || !ha_view_upgrade_carries_slots(v))
         return false;
-    if (v->lock.phase != LOCK_HELD || holder == NULL || !holder->fresh || (holder->running && holder->slots_unready == 0))
+    if (v->lock.phase != LOCK_HELD || holder == NULL || !holder->fresh)
+        return false;
+    if (holder->running && holder->slots_unready == 0)
         return false;
     plan->also |= HA_HURRY;
     wake_at(plan, until_ms);

@@ -59,7 +59,8 @@ static enum exchange_result interpret(int rv, json_t **answer, char errmsg[ERRMS
         return errmsg_fail(EXCHANGE_FAILED, errmsg, "no answer of a pgquorum member: %s", err_text(rv));
     if (json_object_get(*answer, "release") == NULL) {
         json_replace(answer, NULL);
-        return errmsg_fail(EXCHANGE_FAILED, errmsg, "its pgquorum is older than " PREVIOUS_RELEASE ". " RELEASE_WAYS_UP);
+        return errmsg_fail(EXCHANGE_FAILED, errmsg,
+                           "its pgquorum is older than " PREVIOUS_RELEASE ". " RELEASE_WAYS_UP);
     }
     if (json_object_get(*answer, "error") == NULL)
         return EXCHANGE_ANSWERED;

@@ -35,7 +35,8 @@ int join_check_releases(struct joiner *joiner)
     json_auto_t *state = NULL;
     char errmsg[ERRMSG_LEN];
 
-    /* An upgraded member has no old peer. One of the previous release may have, which only the members' records show. */
+    /* An upgraded member has no old peer. One of the previous release may have, which only the members' records
+     * show. */
     if (release_is_upgraded(member_text(joiner->facts, "release")))
         return 0;
     EACH_ITEM(members, member) {

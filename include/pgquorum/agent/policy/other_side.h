@@ -29,8 +29,8 @@ struct other_side {
 
 void other_side_advance(struct other_side *o, const struct ha_view *v, const struct ha_event *e);
 
-/* What the holder of the leader lock is to record as `state.site_alone`. A site that boots cannot otherwise know whether
- * the other one was following when it went down. Without the record it waits, so a late record is safe. */
+/* What the holder of the leader lock is to record as `state.site_alone`. A site that boots cannot otherwise know
+ * whether the other one was following when it went down. Without the record it waits. */
 const char *other_side_site_alone(const struct other_side *o, const struct ha_view *v);
 
 static inline bool other_side_unheard(const struct other_side *o)

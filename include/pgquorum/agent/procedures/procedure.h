@@ -157,7 +157,7 @@ bool upgrade_rebuilds_indexes(const struct state *s);
 bool upgrade_indexes_ahead_of(const struct state *s, uint32_t timeline, uint64_t lsn);
 /* When the maintenance window opened; 0 if it is closed. */
 uint64_t window_opened_us(const struct dynconf *d, uint64_t wall_us);
-/* Whether this procedure may restart the primary although nobody has agreed to empty unlogged tables. False for NULL. */
+/* Whether this procedure may restart the primary although nobody has agreed to empty unlogged tables. NULL: false. */
 bool restart_keeps_unlogged(const struct state_procedure *p);
 /* The version has changed, and pgBackRest's stanza-upgrade has not succeeded yet. */
 bool upgrade_stanza_due(const struct state_procedures *all);

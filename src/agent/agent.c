@@ -46,6 +46,11 @@ static bool wants_last_wal(const struct ha_view *v)
            (v->lock.converting && v->lock.ours && v->pg->data == PG_DATA_USED && ha_view_stop_lsn(v) != 0);
 }
 
+static bool wants_unlogged(const struct agent *a)
+{
+    return agent_holds(a) && a->status.pending_restart && restart_keeps_unlogged(agent_procedure(a));
+}
+
 void agent_run(struct agent *a)
 {
     uint64_t now_ms = agent_now(a);
@@ -88,7 +93,7 @@ void agent_run(struct agent *a)
     /* Only a primary is judged by its storage, and an idle standby writes nothing. */
     a->cfg.postgres.want_storage_probe(a->cfg.postgres.ctx, agent_holds(a));
     a->cfg.postgres.want_last_wal(a->cfg.postgres.ctx, wants_last_wal(&a->view));
-    a->cfg.postgres.want_unlogged(a->cfg.postgres.ctx, agent_holds(a) && restart_keeps_unlogged(agent_procedure(a)));
+    a->cfg.postgres.want_unlogged(a->cfg.postgres.ctx, wants_unlogged(a));
     a->cfg.postgres.want_senders_ended(a->cfg.postgres.ctx, stop_senders_unneeded(&a->view));
     a->cfg.postgres.want_archiver_ended(a->cfg.postgres.ctx, stop_senders_have_delivered(&a->view));
     agent_want_files(a);

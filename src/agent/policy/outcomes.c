@@ -1,4 +1,5 @@
 #include "pgquorum/agent/policy/outcomes.h"
+#include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/event.h"
 #include "pgquorum/agent/policy/rejoin.h"
 #include "pgquorum/agent/policy/view.h"
@@ -27,8 +28,21 @@ static void observe_start(struct outcomes *o, const struct ha_view *v)
         o->start_deadline_ms = v->now_ms + (timeout_ms != 0 ? timeout_ms : v->dynconf->promotion_timeout_ms);
 }
 
+/* The wait for the primary's slots is counted from the end of its start, which has deadlines of its own. */
+static void observe_upgraded_primary(struct outcomes *o, const struct ha_view *v)
+{
+    const struct ha_peer *holder;
+
+    if (v->now_ms >= o->slots_until_ms || v->pg->run != PG_RUN_NONE)
+        return;
+    holder = ha_view_peer(v, v->lock.holder);
+    if (holder != NULL && holder->fresh && !holder->running && (holder->obstacles & OBSTACLE_BIT(OBSTACLE_BUSY)) != 0)
+        o->slots_until_ms = v->now_ms + UPGRADE_SLOTS_MS;
+}
+
 static void observe(struct outcomes *o, const struct ha_view *v)
 {
+    observe_upgraded_primary(o, v);
     if (v->raft.ready && o->epoch != v->lock.epoch) {
         o->epoch = v->lock.epoch;
         o->clone_failed_ms = o->clone_failures = 0;
@@ -57,7 +71,7 @@ static void succeeded(struct outcomes *o, const struct ha_view *v, const struct 
         o->stopped = (struct final_position){e->result->timeline, e->result->lsn, v->pg->control.checkpoint_lsn, false};
     } else if (e->operation == PG_ORDER_RECLAIM) { /* the data has changed, so its WAL ends elsewhere */
         o->stopped = (struct final_position){0};
-        o->reclaimed_ms = e->now_ms;
+        o->slots_until_ms = e->now_ms + UPGRADE_SLOTS_MS;
     } else if (e->operation == PG_ORDER_POST_BOOTSTRAP) {
         o->post_bootstrap_done = true;
     } else if (e->operation == PG_ORDER_CLONE) {

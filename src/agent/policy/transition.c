@@ -153,17 +153,14 @@ static void convert(const struct ha_view *v, struct ha_plan *plan)
 static bool awaits_slots(const struct ha_view *v, struct ha_plan *plan)
 {
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
-    uint64_t until_ms = v->last.reclaimed_ms + UPGRADE_SLOTS_MS;
 
-    if (v->last.reclaimed_ms == 0 || v->now_ms >= until_ms || v->pg->data != PG_DATA_USED ||
-        v->pg->run != PG_RUN_NONE || v->pg->order != PG_ORDER_NONE || !ha_view_upgrade_carries_slots(v))
+    if (v->now_ms >= v->last.slots_until_ms || v->pg->data != PG_DATA_USED || v->pg->run != PG_RUN_NONE ||
+        v->pg->order != PG_ORDER_NONE || !ha_view_upgrade_carries_slots(v))
         return false;
-    if (v->lock.phase != LOCK_HELD || holder == NULL || !holder->fresh)
-        return false;
-    if (holder->running && holder->slots_unready == 0)
+    if (v->lock.phase != LOCK_HELD || holder == NULL || !holder->fresh || holder->slots_unready == 0)
         return false;
     plan->also |= HA_HURRY;
-    wake_at(plan, until_ms);
+    wake_at(plan, v->last.slots_until_ms);
     say(plan, REASON_upgrade_awaits_slots);
     return true;
 }

@@ -251,7 +251,7 @@ static int confirm(const struct cli *cli, const json_t *stored)
     bool agreed = json_given(stored, "repository") != NULL || !cli->terminal || cli_flag(cli, "force");
 
     if (!agreed && prompt_confirm(cli, &agreed, "Unless archive_mode is on, this restarts PostgreSQL on each member in "
-                                                "turn, with a switchover. Continue?") != 0)
+                                                "turn, usually with a switchover. Continue?") != 0)
         return 1;
     return agreed ? 0 : cli_error(cli, "nothing was changed");
 }

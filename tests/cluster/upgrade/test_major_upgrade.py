@@ -1,6 +1,7 @@
 """`pgquorum upgrade` with real PostgreSQL, on clusters made by `init` and `join`."""
 
 import time
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import pytest
@@ -66,7 +67,21 @@ def test_a_logical_slot_and_other_versions(make_cluster, old, new):
     assert [line[0] for line in keeper.rest("/history")[1]] == [1]
 
 
-def test_a_failover_before_the_finish_keeps_an_automatic_slot(make_cluster):
+def upgrade_with_a_slow_start(cluster, primary):
+    """The primary's first start outlasts UPGRADE_SLOTS_MS. An index is rebuilt before it counts as running."""
+    primary.sql("create function key(text) returns text immutable language sql as 'select lower($1)';"
+                " create table words as select n::text from generate_series(1, 100) n; create index on words (key(n))")
+    with ThreadPoolExecutor() as pool:
+        with primary.held_at("start.before_start") as point:
+            command = pool.submit(upgrade, cluster, *to(18), "--yes", "--max-pause=300")
+            point.reached()
+            time.sleep(12)
+        command.result()
+
+
+@pytest.mark.test_build
+@pytest.mark.parametrize("start", ["quick", "slow"])
+def test_a_failover_before_the_finish_keeps_an_automatic_slot(make_cluster, start):
     """S338. The only upgraded standby may not restart for such a slot."""
     cluster = old_cluster(make_cluster, 17)
     allow_logical_slots(cluster)
@@ -79,7 +94,10 @@ def test_a_failover_before_the_finish_keeps_an_automatic_slot(make_cluster):
             wait_for(lambda: "cdc" in primary.rest("/slots")[1]["slots"], "the automatic declaration")
             cluster.cli("slots", "wait", "cdc", limit=300)
             cluster.settle()
-            upgrade(cluster, *to(18), "--yes")
+            if start == "slow":
+                upgrade_with_a_slow_start(cluster, primary)
+            else:
+                upgrade(cluster, *to(18), "--yes")
             (standby,) = set(cluster.nodes) - {primary, keeper_of(cluster)}
             wait_for(lambda: slot(primary)["members"][standby.name]["condition"] == "ready", "the standby's copy")
             primary.kill_all()

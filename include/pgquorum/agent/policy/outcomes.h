@@ -20,7 +20,7 @@ struct outcomes {
     bool restarts_primary, restart_timed; /* the last restart: of a primary; with the operator's timeout */
     struct final_position stopped;        /* after a clean stop, while PostgreSQL stays down */
     uint64_t inspection_begun_ms, inspected_ms;
-    uint64_t reclaimed_ms;
+    uint64_t slots_until_ms; /* an upgraded standby waits until then for the primary's slots (S338) */
     uint64_t unreadable_lsn; /* of the last comparison in this epoch, until the standby opens or is replaced */
     bool post_bootstrap_done;
 };

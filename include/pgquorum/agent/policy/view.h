@@ -346,7 +346,7 @@ uint64_t ha_look_ms(const struct pg_facts *facts, uint64_t loop_wait_ms);
 bool ha_view_declares_logical_slot(const struct ha_view *v);
 /* Whether the cluster runs the new version of a major upgrade, which may have kept logical slots. A standby gets its
  * copies only when it starts, and the only one could not restart later. So its first start waits until the primary has
- * those slots, for UPGRADE_SLOTS_MS at most, and commits wait for it meanwhile (S338). */
+ * those slots, at most for UPGRADE_SLOTS_MS after that has started. Commits wait for it meanwhile (S338). */
 bool ha_view_upgrade_carries_slots(const struct ha_view *v);
 enum { UPGRADE_SLOTS_MS = 10000 };
 

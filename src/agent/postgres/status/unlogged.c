@@ -10,6 +10,7 @@
 
 #include <errno.h>
 #include <glob.h>
+#include <stdio.h>
 #include <string.h>
 
 enum { SEARCH_EVERY_MS = 1000 };
@@ -39,7 +40,7 @@ static bool may_have_match(const char *directory, const char *pattern)
             *end++ = '\\';
         *end++ = *c;
     }
-    strcpy(end, pattern);
+    snprintf(end, sizeof(full) - (size_t)(end - full), "%s", pattern);
     rv = glob(full, GLOB_NOSORT, unreadable, &matches);
     globfree(&matches);
     return rv != GLOB_NOMATCH;

@@ -459,7 +459,7 @@ class Configuration(Workload):
     tables = ()
     sessions = 3
     interval = 0.1
-    key = "jepsen"
+    key = "max_timelines_history"  # any number is harmless, and is shown without a login
 
     def start(self, watch, seed):
         for number in range(self.sessions):

@@ -48,7 +48,9 @@ static bool wants_last_wal(const struct ha_view *v)
 
 static bool wants_unlogged(const struct agent *a)
 {
-    return agent_holds(a) && a->status.pending_restart && restart_keeps_unlogged(agent_procedure(a));
+    bool may_restart = a->status.pending_restart && restart_keeps_unlogged(agent_procedure(a));
+
+    return agent_holds(a) && (may_restart || a->status.damage.state != DAMAGE_NONE); /* a scrub may replace it */
 }
 
 void agent_run(struct agent *a)

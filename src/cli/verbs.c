@@ -227,7 +227,7 @@ static const struct cli_option upgrade_options[] = {
 static const struct cli_option reboot_options[] = {
     {0, "timeout", "SECONDS", "How long to wait for this host's turn (3600)"},
     {0, "cancel", NULL, "End the turn of a host that has not rebooted, or does not return"},
-    {0, "force", NULL, "Do not ask if this cluster can never spare a member"},
+    {0, "force", NULL, "Do not ask, even if writes stop or unlogged tables are emptied"},
     OPTIONS_END,
 };
 static const struct cli_option restart_agent_options[] = {

@@ -1,5 +1,6 @@
 /* The scrub procedure has one member at a time verify the checksums of its pages. It then heals a damaged member: a
- * primary hands over to a clean standby, and a standby is recreated from a clean primary.
+ * primary hands over to a clean standby, and a standby is recreated from a clean primary. A primary with unlogged
+ * tables stays, since only the operator may give up their rows (S337).
  *
  *   "" (choose) ──► read ──────────────────► ""
  *               ├─► hand_over ─────────────► ""   a damaged primary, once
@@ -154,6 +155,8 @@ static const char *lasting_obstacle(const struct procedure_view *v, const json_t
 
     if (why != NULL || primary == NULL)
         return why != NULL ? why : "there is no primary";
+    if (m == primary && m->status->unlogged == UNLOGGED_SOME)
+        return "a switchover would empty its unlogged tables; save their rows, and run `pgquorum switchover`";
     if (m == primary || m->status == NULL)
         return NULL;
     why = standby_obstacle(v, primary, m);
@@ -494,9 +497,11 @@ static void hand_over(struct procedure_call *c)
     if (!c->turn.leader) {
         procedure_say(c, "Member %s is the primary now", primary->name);
         procedure_go(c, FIRST_STEP, "");
-    } else if (barred(c->view) != NULL || !confirmed(primary) || c->waited_ms > MEMBER_MS ||
-               (procedure_settled(c) && primary->status->procedure_error[0] != '\0')) {
+    } else if (lasting_obstacle(c->view, c->scrub.read, primary) != NULL || !confirmed(primary) ||
+               c->waited_ms > MEMBER_MS || (procedure_settled(c) && primary->status->procedure_error[0] != '\0')) {
         procedure_go(c, FIRST_STEP, "");
+    } else if (primary->status->unlogged == UNLOGGED_UNKNOWN) {
+        procedure_wait(c, primary, "it has not reported whether it has unlogged tables");
     } else {
         procedure_hand_over(c, just_clean(c, to) ? to->name : NULL, "no clean standby takes over from it");
     }
@@ -572,4 +577,5 @@ void scrub_next(struct procedure_call *c)
     INVARIANT(c, barred(c->view) == NULL && just_damaged(c, &c->turn));
     INVARIANT(c, just_clean(c, c->turn.leader ? procedure_find(c->view, c->step->candidate) : primary));
     INVARIANT(c, c->turn.leader ? c->step->task == TASK_SWITCHOVER : follows(&c->turn, primary));
+    INVARIANT(c, !c->turn.leader || primary->status->unlogged == UNLOGGED_NONE);
 }

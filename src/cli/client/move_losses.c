@@ -108,6 +108,7 @@ static void warn_of_slots(const struct cli *cli, const struct cluster *c, bool w
     struct wait wait = wait_begin(cli, "the standbys to copy a new replication slot", NEW_SLOT_MS, SLOTS_POLL_MS);
     json_auto_t *answer = NULL;
 
+    fflush(cli->io.out);
     do {
         json_replace(&answer, cli_get_json(cli, c->base, "/slots"));
     } while (waits && protection_is_near(c, answer) && wait_again(&wait));
@@ -188,8 +189,8 @@ static bool inspect_tables(const struct cli *cli, const json_t *leader, int fd)
     return false;
 }
 
-/* Returns whether the inspection is complete. */
-static bool warn_of_tables(const struct cli *cli, const json_t *leader)
+/* Returns whether the inspection is complete, and sets *ret_found if it has warned of a table. */
+static bool warn_of_tables(const struct cli *cli, const json_t *leader, bool *ret_found)
 {
     FILE *found = fdopen(memfd_create("unlogged tables", MFD_CLOEXEC), "r");
     char *line = NULL;
@@ -200,37 +201,40 @@ static bool warn_of_tables(const struct cli *cli, const json_t *leader)
         return false;
     complete = inspect_tables(cli, leader, fileno(found));
     rewind(found);
-    while (getdelim(&line, &size, '\0', found) > 0)
+    while (getdelim(&line, &size, '\0', found) > 0) {
         cli_warn(cli, "%s", line);
+        *ret_found = true;
+    }
     free(line);
     fclose(found);
     return complete;
 }
 
 /* Without an inspection the note would come every time, so only a person gets it: scripts may read both streams. */
-static void warn(const struct cli *cli, const struct cluster *c, bool planned)
+static bool warn(const struct cli *cli, const struct cluster *c, bool planned)
 {
+    bool inspects = planned && superuser_known(cli), found = false, complete;
+
     if (!can_move(c))
-        return;
-    fflush(cli->io.out);
+        return false;
     warn_of_slots(cli, c, planned);
-    if (planned && superuser_known(cli) ? !warn_of_tables(cli, cluster_leader(c)) : cli->terminal) {
+    complete = inspects && warn_of_tables(cli, cluster_leader(c), &found);
+    if (!complete && (inspects || cli->terminal)) {
         fputs("Note: " NOT_INSPECTED "\n", cli->io.err);
         result_warn(cli, NOT_INSPECTED);
     }
+    return found || !complete;
 }
 
-void move_losses_warn(const struct cli *cli, const struct cluster *c)
+bool move_losses_warn(const struct cli *cli, const struct cluster *c)
 {
-    warn(cli, c, true);
+    return warn(cli, c, true);
 }
 
 void move_losses_warn_of_slots(const struct cli *cli, const struct cluster *c)
 {
-    if (!can_move(c))
-        return;
-    fflush(cli->io.out);
-    warn_of_slots(cli, c, true);
+    if (can_move(c))
+        warn_of_slots(cli, c, true);
 }
 
 void move_losses_warn_at_once(const struct cli *cli, const struct cluster *c)

@@ -5,8 +5,9 @@
 
 #include "cli/internal.h"
 
-/* Logs in to each database of the primary, for a few seconds at most. */
-void move_losses_warn(const struct cli *cli, const struct cluster *c);
+/* Logs in to each database of the primary, for a few seconds at most. Returns false if it has found that no unlogged
+ * table would lose a row. */
+bool move_losses_warn(const struct cli *cli, const struct cluster *c);
 /* For a command that moves the primary only if it has no unlogged tables. */
 void move_losses_warn_of_slots(const struct cli *cli, const struct cluster *c);
 /* Waits for no answer of the primary, and so cannot name the tables. */

@@ -16,6 +16,6 @@ int scrub_verb(struct cli *cli)
     rv = cluster_find(cli, NULL, &c);
     if (rv != 0)
         return rv;
-    move_losses_warn(cli, &c); /* a damaged primary is replaced */
+    move_losses_warn_of_slots(cli, &c); /* a damaged primary is replaced */
     return procedure_run(cli, &c, PROCEDURE_SCRUB, arguments, "not every member is known to be clean");
 }

@@ -73,6 +73,18 @@ static int take_turn(const struct cli *cli, const struct cluster *c, uint64_t ti
     return cli_error(cli, "this host was not rebooted: %s", why);
 }
 
+/* The primary's turn begins with a switchover, which empties unlogged tables (S337). */
+static bool losses_accepted(const struct cli *cli, const struct cluster *c)
+{
+    bool agreed = cli_flag(cli, "force");
+
+    if (!member_is(cluster_leader(c), "name", cli->config->name) || !move_losses_warn(cli, c))
+        return true;
+    if (!agreed)
+        (void)prompt_confirm(cli, &agreed, "The switchover before the reboot empties any unlogged tables. Continue?");
+    return agreed;
+}
+
 int reboot_verb(struct cli *cli)
 {
     const struct program reboot = {.argv = (const char *[]){"systemctl", "reboot", NULL}};
@@ -97,8 +109,8 @@ int reboot_verb(struct cli *cli)
         return open ? procedure_steer(cli, &c, turn, PROCEDURE_CANCEL) : 0;
     if (open && member_is(turn, "member", cli->config->name))
         return cli_error(cli, "this host has the turn already; if it is not rebooting, run `pgquorum reboot --cancel`");
-    if (member_is(cluster_leader(&c), "name", cli->config->name))
-        move_losses_warn(cli, &c);
+    if (!losses_accepted(cli, &c))
+        return cli_error(cli, "this host was not rebooted; --force gives up the rows of unlogged tables");
     if (take_turn(cli, &c, timeout_ms) != 0)
         return 1;
     cli_say(cli, "Rebooting %s", cli->config->name);

@@ -4,7 +4,8 @@
  * The conversion marks them, by their files, which REINDEX replaces. As a setting of the database, the list follows the
  * data through a failover or restore. So a job that was interrupted goes on where it was, and the trial "databases"
  * reports what is left. A marked index is also invalid: PostgreSQL maintains it, but answers no query from it until a
- * REINDEX has succeeded (S290). */
+ * REINDEX has succeeded (S290). VACUUM FULL and TRUNCATE replace the file of a unique index and leave it invalid. So a
+ * second list has the OIDs, and those count for as long as the index is invalid. */
 
 #include "owner.h"
 #include "report.h"
@@ -36,7 +37,9 @@ enum { TABLE_BYTES_PER_MS = 100 << 10,  /* a guess at how fast a rebuild reads t
 
 #define UNIQUE_VIOLATION "23505"
 
-#define IS_MARKED "relfilenode = ANY (nullif(current_setting('pgquorum.reindex', true), '')::oid[])"
+#define IS_MARKED "(relfilenode = ANY (nullif(current_setting('pgquorum.reindex', true), '')::oid[]) OR c.oid IN " \
+                  "(SELECT indexrelid FROM pg_index WHERE NOT indisvalid AND "                                     \
+                  "indexrelid = ANY (nullif(current_setting('pgquorum.reindex_oids', true), '')::oid[])))"
 #define MARKED "FROM pg_class c WHERE relkind = 'i' AND " IS_MARKED
 #define NAME "format('%s in %I', c.oid::regclass, current_database())"
 #define STALE "FROM pg_index JOIN pg_class c ON c.oid = indexrelid WHERE relkind = 'i' AND c.oid >= 16384 AND " \
@@ -186,12 +189,14 @@ bool indexes_check_partitions(struct report *r)
 bool indexes_mark(struct report *r)
 {
     static const char head[] =
-        "DO $do$DECLARE files oid[]; upgrade text := (SELECT system_identifier FROM pg_control_system()); BEGIN "
+        "DO $do$DECLARE files oid[]; oids oid[]; "
+        "upgrade text := (SELECT system_identifier FROM pg_control_system()); BEGIN "
         "IF current_setting('pgquorum.reindex_for', true) = upgrade THEN RETURN; END IF;";
     static const char tail[] =
-        "SELECT array_agg(relfilenode) INTO files " STALE "; IF files IS NULL THEN RETURN; END IF; "
-        "UPDATE pg_index SET indisvalid = false "
-        "WHERE indexrelid IN (SELECT oid FROM pg_class WHERE relkind = 'i' AND relfilenode = ANY (files)); "
+        "SELECT array_agg(relfilenode), array_agg(c.oid) INTO files, oids " STALE "; "
+        "IF files IS NULL THEN RETURN; END IF; "
+        "UPDATE pg_index SET indisvalid = false WHERE indexrelid = ANY (oids); "
+        "EXECUTE format('ALTER DATABASE %I SET pgquorum.reindex_oids = %L', current_database(), oids); "
         "EXECUTE format('ALTER DATABASE %I SET pgquorum.reindex = %L', current_database(), files); "
         "EXECUTE format('ALTER DATABASE %I SET pgquorum.reindex_for = %L', current_database(), upgrade); END$do$";
 

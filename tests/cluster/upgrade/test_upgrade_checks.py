@@ -606,6 +606,8 @@ def test_an_index_that_is_left_invalid_stops_the_next_upgrade(make_member):
                "update pg_index set indisunique = true where indexrelid = 'by_day'::regclass")
     assert rebuilt(member) == set()
     assert "pg_upgrade would drop" in member.lines("rehearse", "refused")
+    member.sql("vacuum full invoices")  # the index gets a new file, and stays invalid
+    assert "pg_upgrade would drop" in member.lines("rehearse", "refused")
     member.sql("delete from invoices", "reindex index by_day")
     assert "1 index(es) could miss rows" in member.lines("rehearse", "risk")
 

@@ -269,6 +269,7 @@ def test_an_index_that_cannot_be_rebuilt_is_named_and_stays_a_finding(make_clust
     assert "1 index(es) are rebuilt" in said and 'accept duplicates: public."By name" in shop;' in said
     assert "\u0264" not in said and all(wait_for(lambda: admits(node), "clients") for node in cluster.nodes)
 
+    query(cluster.primary().dsn(dbname="shop"), "vacuum full names")  # the index gets a new file, and stays invalid
     primary = cluster.switchover()
     assert [as_clerk(node, *BY_INDEX) for node in cluster.nodes] == [[(1,)]] * 2, "the index has answered"
     seen_everywhere(primary, "reindex_needed", "risk", words='1 index(es) in database shop, such as public."By name"')

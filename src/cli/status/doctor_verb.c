@@ -10,7 +10,9 @@
 #include "doctor.h"
 
 #include "os/blocking_sql.h"
+#include "pgdata/files/neighbours.h"
 #include "pgquorum/agent/findings/findings.h"
+#include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 
@@ -153,6 +155,37 @@ static void check_own_file(struct doctor *d)
     weak_secrets(config, add_weak_secret, &d->judgement);
 }
 
+static bool restores_have_ended(const struct doctor *d)
+{
+    json_auto_t *all = cli_get_json(d->cli, d->cluster->base, "/procedures");
+
+    EACH_ITEM(json_object_get(all, "procedures"), row) {
+        bool open = member_is(row, "state", "running") || member_is(row, "state", "parked");
+
+        if (open && member_is(row, "kind", PROCEDURE_RESTORE))
+            return false;
+    }
+    return member_flag(all, "quorum");
+}
+
+static void add_restore_directory(void *ctx, const struct neighbour *row, const char *path)
+{
+    struct doctor *d = ctx;
+    const char *name = d->cli->config->name;
+
+    if (row == &neighbours[NEIGHBOUR_RESTORE] && restores_have_ended(d))
+        FINDING_ADD(&d->judgement, restore_directory_kept, name, name, path, name);
+}
+
+/* An undo leaves the worker's former data, and nothing removes that later. */
+static void check_own_directories(struct doctor *d)
+{
+    const struct config *config = d->cli->config;
+
+    if (config->postgresql.data_dir != NULL && config->name != NULL && cluster_member(d->cluster, config->name) != NULL)
+        neighbours_visit(config->postgresql.data_dir, add_restore_directory, d);
+}
+
 static void print_line(const struct cli *cli, const char *level, const char *colour, const char *what)
 {
     if (cli->colours)
@@ -199,7 +232,8 @@ static void keep_what_needs_action(struct judgement *j)
 /* The advice of these findings has the size and place of kept data, and the command that frees it. */
 static void list_kept_data(const struct judgement *j, struct buf *out)
 {
-    static const char *const codes[] = {"commits_missing", "files_kept", "old_copy_kept", NULL};
+    static const char *const codes[] = {"commits_missing", "files_kept", "old_copy_kept", "restore_directory_kept",
+                                        NULL};
 
     EACH_OF(j->list, j->nr, f) {
         if (text_listed(codes, f->code))
@@ -322,6 +356,7 @@ static int report(struct cli *cli, struct cluster *c)
         FINDING_ADD(&d.judgement, not_judged, NULL, c->base);
     ask_members(&d);
     check_own_file(&d);
+    check_own_directories(&d);
     judgement_sort(&d.judgement);
     list_kept_data(&d.judgement, &more);
     if (status) {

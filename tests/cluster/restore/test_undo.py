@@ -1,6 +1,7 @@
 """What `restore undo` removes."""
 
 import os
+import shutil
 
 from lab.features.backups import backed_up_cluster, rows
 from lab.features.restore import assert_everywhere, beside, insert, prepare, restore
@@ -19,6 +20,7 @@ def test_an_undo_keeps_the_former_data_of_the_worker(make_cluster):
         prepare(cluster, target, "--new-directory", "--member", worker.name)
         restore(cluster, "switch", "--force")
         assert_everywhere(cluster, [1], but=keeper)
+        assert "restore_directory_kept" not in cluster.cli("doctor", node=worker, check=False).stdout
         os.truncate(os.path.join(keeper.data, table), 0)
         said = restore(cluster, "undo", "--force").stdout
         assert rows(keeper) == []
@@ -27,3 +29,8 @@ def test_an_undo_keeps_the_former_data_of_the_worker(make_cluster):
         (kept,) = beside(worker)
         assert f"{worker.name} keeps its own former data in DATA_DIR{kept.suffix}" in said
         assert os.path.getsize(kept / table) > 0 and (kept / "global/pg_control").exists()
+
+    with step("doctor names that directory until it is removed"):
+        assert f"remove {kept} on {worker.name}" in cluster.cli("doctor", node=worker, check=False).stdout
+        shutil.rmtree(kept)
+        assert "restore_directory_kept" not in cluster.cli("doctor", node=worker, check=False).stdout

@@ -33,7 +33,9 @@ static void test_secrets_go(void **state)
         "a known-XYZ b", "host=a password=XYZ", "password = 'a XYZ'", " \"password\": \"XYZ\",", "PGPASSWORD=XYZ psql",
         "AWS_SECRET_ACCESS_KEY=XYZ aws", "x --repo1-cipher-pass XYZ", "postgresql://u:XYZ@host/db",
         "https://chat.example/services/T1/XYZ", "Authorization: Bearer XYZ", " \"archive_command\": \"curl -u a:XYZ\"",
-        "SCRAM-SHA-256$4096:XYZ", "\"s3_key\": \"XYZ\""};
+        "SCRAM-SHA-256$4096:XYZ", "\"s3_key\": \"XYZ\"", "parameter \"pgrst.jwt_secret\" changed to \"XYZ\"",
+        "\"parameter \"\"app.salt\"\" changed to \"\"XYZ\"\"\"", "parameter \\\"app.salt\\\" changed to \\\"XYZ\\\"",
+        "invalid value for parameter \"app.salt\": \"XYZ\""};
     static const char *const in_sql[] = {
         AT "STATEMENT:  alter role a password 'XYZ'", AT "LOG:  statement: ALTER ROLE a PASSWORD'XYZ'",
         AT "STATEMENT:  alter role a password aXYZ", AT "STATEMENT:  alter role a password\n\t\"XYZ\"",
@@ -94,7 +96,8 @@ static void test_each_form_of_a_literal_is_cut(void **state)
 static void test_the_rest_stays(void **state)
 {
     static const char server[] =
-        AT "FATAL:  password authentication failed for user \"a\"\n" AT "LOG:  n'a pas\n\tmore\n";
+        AT "FATAL:  password authentication failed for user \"a\"\n" AT "LOG:  n'a pas\n\tmore\n" AT
+           "LOG:  parameter \"work_mem\" changed to \"8MB\"\n" AT "LOG:  parameter \"app.salt\" removed\n";
     static const char agent[] =
         "cloning from leader 'n1'\n \"api_url\": \"https://10.0.0.1:8008/patroni\",\n \"passed\": [\n";
     json_auto_t *of_server = redacted(server, true), *of_agent = redacted(agent, false);

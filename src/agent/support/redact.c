@@ -12,14 +12,18 @@
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/config/managed.h"
+#include "pgquorum/config/secret_settings.h"
 #include "pgquorum/pgdata/sql_literal.h"
 
 #include <ctype.h>
 #include <dirent.h>
 #include <regex.h>
+#include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum { SHORTEST_SECRET = 4,
+       PARAMETER_LEN = 128,
        REDACTED_MAX = 4 << 20 };
 
 #define ASSIGNMENT "(pass(word|wd|phrase)|pwd|secret|token|authorization|[_-](pass|key))[a-z_-]*(\"?:| *=)"
@@ -126,14 +130,38 @@ static bool continues(const char *line, bool sql)
     return line[0] == '\t' || indented_in_journal || (sql && !begins);
 }
 
+/* Where the line may give the value of a parameter that is not known to be harmless, or else its end. The name is
+ * quoted, and the next quotation is the value. CSV doubles the quotation marks, and JSON escapes them. */
+static const char *parameter_value(const char *line)
+{
+    static const char before[] = "parameter ", marks[] = "\\\"";
+    json_auto_t *any_value = json_string("any");
+
+    for (const char *at = strstr(line, before); at != NULL; at = strstr(at, before)) {
+        char name[PARAMETER_LEN];
+        size_t len;
+
+        at += strlen(before);
+        if (strspn(at, marks) == 0)
+            continue;
+        at += strspn(at, marks);
+        len = strcspn(at, marks);
+        snprintf(name, sizeof(name), "%.*s", (int)len, at);
+        at += len + strspn(at + len, marks);
+        if (setting_may_be_secret("postgresql.parameters", name, any_value))
+            return at + strcspn(at, marks);
+    }
+    return line + strlen(line);
+}
+
 /* How much of the line may be shown. `prose` is NULL unless the line may have SQL. */
 static size_t shown_length(const char *line, const regex_t *pattern, const regex_t *prose)
 {
     regmatch_t match = {.rm_so = 0}; /* if the search fails, nothing is shown */
-    size_t len = strlen(line);
+    size_t len = (size_t)(parameter_value(line) - line);
 
     if (prose != NULL && (continues(line, true) || regexec(prose, line, 0, NULL, 0) != 0))
-        len = sql_first_literal(line);
+        len = MIN(len, sql_first_literal(line));
     if (regexec(pattern, line, 1, &match, 0) != REG_NOMATCH && (size_t)match.rm_so < len)
         len = (size_t)match.rm_so;
     return len;

@@ -120,6 +120,8 @@ def test_only_what_is_known_to_be_harmless_is_shown(make_cluster):
     wait_for(lambda: "archive_comand" in node.rest("/config-status")[1]["refused"], "the refusal")
     wait_for(lambda: f"{MARK}-comment" in node.whole_log(), "the statements in the log")
     assert leaks(cluster) == []
+    logs = cluster.cli("logs", node=node).stdout
+    assert 'parameter "app.salt" changed to [hidden]' in logs and f"{MARK}-salt" not in logs
 
     journal = with_journal(cluster, ("pgquorum", "promoted: timeline 7"), ("notify.sh", f"calling {MARK}-script"),
                            ("tee", f'LOG:  parameter "app.salt" changed to "{MARK}-journal"'),

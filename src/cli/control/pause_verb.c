@@ -4,7 +4,8 @@
 
 /* pause and resume. */
 
-enum { PAUSE_POLL_MS = 200 };
+enum { PAUSE_POLL_MS = 200,
+       RETURN_MS = 15000 }; /* for an agent that has just started to reach the others */
 
 /* Nothing more is to be waited for: it has noticed, or it is silent and the cluster knows it to be down. */
 static bool member_settled(const struct cli *cli, const json_t *member, bool pause)
@@ -44,6 +45,31 @@ static void pause_wait(const struct cli *cli, const struct cluster *c, bool paus
         cli_say(cli, "Success: cluster management is %s", pause ? "paused" : "resumed");
 }
 
+/* The members refuse to resume until they hear from a primary's agent that was stopped in the pause. */
+static bool leader_is_returning(const struct cli *cli, const struct cluster *c)
+{
+    call_auto call = {0};
+    char base[URL_LEN];
+
+    return member_flag(json_object_get(c->state, "lock"), "abandoned") && member_base(cluster_leader(c), base) &&
+           cli_call(cli, base, "GET", "/patroni", NULL, CLI_FIND_MS, &call);
+}
+
+/* As request_order(). */
+static bool pause_request(const struct cli *cli, const struct cluster *c, bool pause, struct http_call *call)
+{
+    struct wait wait = wait_begin(cli, "the primary's agent to reach the others", RETURN_MS, PAUSE_POLL_MS);
+
+    do {
+        http_call_close(call);
+        *call = (struct http_call){0};
+        if (!request_order(cli, c, "PATCH", "/config", pause ? "{\"pause\": true}" : "{\"pause\": null}", CLI_CALL_MS,
+                           call))
+            return false;
+    } while (call->status == 400 && leader_is_returning(cli, c) && wait_again(&wait));
+    return true;
+}
+
 static int pause_run(struct cli *cli, bool pause)
 {
     cluster_auto c = {0};
@@ -54,8 +80,7 @@ static int pause_run(struct cli *cli, bool pause)
         return rv;
     if (cluster_paused(&c) == pause)
         return cli_error(cli, pause ? "Cluster is already paused" : "Cluster is not paused");
-    if (!request_order(cli, &c, "PATCH", "/config", pause ? "{\"pause\": true}" : "{\"pause\": null}", CLI_CALL_MS,
-                       &call))
+    if (!pause_request(cli, &c, pause, &call))
         return 1;
     if (call.status != 200)
         cli_say(cli, "Failed: %s cluster management status code=%d, (%s)", pause ? "pause" : "resume", call.status,

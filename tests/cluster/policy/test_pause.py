@@ -168,8 +168,9 @@ def test_abandoned_primary(paused):
     assert refused.returncode == 1 and "failover --unfenced" in refused.stdout + refused.stderr
     assert other.rest("/config")[1]["pause"] and other.value("select pg_is_in_recovery()")
     leader.start()
+    wait_for(lambda: leader.status("/patroni"), "its API")
+    cluster.cli("resume", "--wait", node=other)  # at once, although the others may not have heard from it yet
     wait_for(lambda: not lock(other)["abandoned"], "the agent to be back")
-    resume(cluster)
     assert cluster.wait_healthy() is leader
 
 

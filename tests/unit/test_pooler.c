@@ -635,14 +635,17 @@ static void assert_pooling(const char *mode, const char *dynamic_text, const cha
     assert_string_equal(found + strlen(reset), expected);
 }
 
+#define BY_SESSION(size) \
+    "pool_mode = session\nserver_connect_timeout = 15\ndefault_pool_size = " #size "\nserver_idle_timeout = 2\n"
+
 static void resets_sessions_in_every_mode(void **state)
 {
     (void)state;
     assert_pooling(NULL, "{}", "");
-    assert_pooling("transaction", "{}", "pool_mode = transaction\n");
-    assert_pooling("session", "{}", "pool_mode = session\ndefault_pool_size = 100\nserver_idle_timeout = 2\n");
-    assert_pooling("session", "{\"parameters\": {\"max_connections\": \"300\"}}",
-                   "pool_mode = session\ndefault_pool_size = 300\nserver_idle_timeout = 2\n");
+    assert_pooling("transaction", "{}", "pool_mode = transaction\nserver_connect_timeout = 2\n");
+    assert_pooling("session", "{}", BY_SESSION(100));
+    assert_pooling("session", "{\"parameters\": {\"max_connections\": \"300\"}}", BY_SESSION(300));
+    assert_pooling("session", "{\"parameters\": {\"max_connections\": 10}}", BY_SESSION(100)); /* too few */
 }
 
 static void replaces_only_a_wildcard_that_it_wrote(void **state)

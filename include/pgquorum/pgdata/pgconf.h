@@ -85,6 +85,8 @@ bool pgconf_filter_auto(const char *text, const char *also, struct buf *out);
 bool pgconf_bad_parameter(const char *errors, char *ret_name, size_t len);
 /* Whether only the dynamic configuration may set the parameter; name in any case. */
 bool pgconf_is_controlled(const char *name);
+/* The value that a primary gets from the dynamic section `postgresql`. */
+int64_t pgconf_max_connections(const json_t *dynamic);
 /* The value in `control` (0 if that is NULL) that a standby may not go below; -1 if the parameter is no such limit. */
 int64_t pgconf_control_limit(const struct controldata *control, const char *name);
 /* Raise a standby's parameters to in->limits, as pgconf_parameters() does. Not 0 when out of memory. */

@@ -28,8 +28,7 @@ static const char auth_query[] =
     "WHERE rolname OPERATOR(pg_catalog.=) $1 AND rolcanlogin "
     "AND (rolvaliduntil OPERATOR(pg_catalog.<) pg_catalog.now()) IS NOT TRUE";
 
-enum { TEXT_MAX = 1 << 20,
-       DEFAULT_MAX_CONNECTIONS = 100 };
+enum { TEXT_MAX = 1 << 20 };
 
 static bool is_address(const char *text)
 {
@@ -263,20 +262,19 @@ static void add_settings(struct buf *out, const struct config *config, const jso
 }
 
 /* In session pooling each client needs a server connection, so one pool may take all that PostgreSQL has. It must then
- * give the unused ones back soon, since other pools and direct clients need them too. */
-static void add_pooling(struct buf *out, const char *mode, const json_t *dynamic)
+ * give the unused ones back soon, since other pools and direct clients need them too.
+ *
+ * So that pool is often empty. PgBouncer then refuses all clients after one login to the server has timed out, which a
+ * busy host must not cause. No failover waits for that limit, since a reload ends the logins to the former primary. */
+static void add_pooling(struct buf *out, const char *mode, const json_t *dynamic, bool cut_off)
 {
-    const json_t *limit = json_object_get(json_object_get(dynamic, "parameters"), "max_connections");
-    int64_t size;
+    bool by_session = same_text(mode, "session");
 
     buf_printf(out, "server_reset_query = " ACCESS_RESET "\nserver_reset_query_always = 1\n");
     if (mode != NULL)
-        buf_printf(out, "pool_mode = %s\n", mode);
-    if (!same_text(mode, "session"))
-        return;
-    if (!value_parse_int(limit, NULL, &size))
-        size = DEFAULT_MAX_CONNECTIONS;
-    buf_printf(out, "default_pool_size = %" PRId64 "\nserver_idle_timeout = 2\n", size);
+        buf_printf(out, "pool_mode = %s\nserver_connect_timeout = %d\n", mode, by_session && !cut_off ? 15 : 2);
+    if (by_session)
+        buf_printf(out, "default_pool_size = %" PRId64 "\nserver_idle_timeout = 2\n", pgconf_max_connections(dynamic));
 }
 
 json_t *access_files(const struct config *config, const json_t *dynamic, const json_t *hosts, bool cut_off,
@@ -285,7 +283,7 @@ json_t *access_files(const struct config *config, const json_t *dynamic, const j
     buf_auto settings = {.max = TEXT_MAX}, users = {.max = TEXT_MAX}, rules = {.max = TEXT_MAX};
 
     add_settings(&settings, config, dynamic);
-    add_pooling(&settings, config->pgbouncer.pool_mode, dynamic);
+    add_pooling(&settings, config->pgbouncer.pool_mode, dynamic, cut_off);
     /* libpq tries the next host after its connect_timeout of 2 s, but not after an error. pgJDBC needs the error. */
     if (cut_off)
         buf_printf(&settings, "query_timeout = 2.5\nclient_idle_timeout = 1\n");

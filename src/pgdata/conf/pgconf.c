@@ -131,6 +131,17 @@ static bool controlled_accepts(const struct controlled *parameter, const json_t 
     return false;
 }
 
+int64_t pgconf_max_connections(const json_t *dynamic)
+{
+    const struct controlled *parameter = controlled_find("max_connections");
+    const json_t *value = json_given_any_case(json_object_get(dynamic, "parameters"), parameter->name);
+    int64_t number;
+
+    if (value != NULL && controlled_accepts(parameter, value) && value_parse_int(value, NULL, &number))
+        return number;
+    return strtoll(parameter->def, NULL, 10);
+}
+
 /* As pg_settings shows it: it is compared with that, and another spelling would be a change that waits for a restart. */
 static bool controlled_text(const struct controlled *parameter, const json_t *value, char *ret, size_t len)
 {

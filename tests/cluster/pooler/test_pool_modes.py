@@ -116,6 +116,15 @@ def test_by_default_each_client_has_its_session(make_cluster, program):
 
 
 @both_versions
+def test_a_slow_server_refuses_no_session(make_cluster, program):
+    """The delay stands for a busy host."""
+    cluster = pooled_cluster(make_cluster, program)
+    (host,) = cluster.nodes
+    configure(cluster, "-p", "pre_auth_delay=3")
+    assert query(host.pooled(), "show pre_auth_delay") == [("3s",)]
+
+
+@both_versions
 def test_planned_work_drains_sessions_like_direct_ones(make_cluster, program):
     """A wait for PAUSE would end only with drain_timeout, which the agents log."""
     cluster = with_long_lease(pooled_cluster(make_cluster, program, size=2))

@@ -36,6 +36,7 @@ class PgBouncer:
         for old, new in (
             ("/var/lib/pgquorum/pgbouncer-databases.ini", self.include),
             ("pool_mode = session\ndefault_pool_size = 100\nserver_idle_timeout = 2\n", "pool_mode = transaction\n"),
+            ("server_connect_timeout = 15", "server_connect_timeout = 2"),
             ("listen_addr = *", f"listen_addr = {listen}"),
             ("listen_port = 6432", f"listen_port = {self.port}"),
             ("/var/run/postgresql", self.directory),

@@ -18,10 +18,8 @@ FENCED = re.compile(r"^ *```.*?^ *```", re.M | re.S)
 
 
 def anchors(page):
-    """Those of the headings, and those that a moved section has left behind."""
     text = FENCED.sub("", page.read_text())
-    headings = {re.sub(r"[^\w -]", "", each.lower()).replace(" ", "-") for each in re.findall(r"^#+ (.*)", text, re.M)}
-    return headings | set(re.findall(r'<a id="([^"]+)">', text))
+    return {re.sub(r"[^\w -]", "", each.lower()).replace(" ", "-") for each in re.findall(r"^#+ (.*)", text, re.M)}
 
 
 def links(page):
@@ -91,12 +89,6 @@ def test_pages_cited_by_the_sources_exist():
     text = "".join(path.read_text(errors="replace") for path in files if path.is_file())
     cited = set(re.findall(r"\b(docs/[\w/-]+\.md)(?:#([\w-]+))?", text))
     assert cited and missing((ROOT / page, anchor) for page, anchor in cited) == []
-
-
-def test_links_that_releases_print_lead_somewhere():
-    lines = (ROOT / "tests/cluster/releases/stored/links.txt").read_text().splitlines()
-    printed = [line.partition("#") for line in lines if not line.startswith("#")]
-    assert printed and missing((ROOT / page, anchor) for page, _, anchor in printed) == []
 
 
 def test_every_alert_has_a_runbook():

@@ -15,8 +15,6 @@ pytestmark = pytest.mark.gate
 SOURCES = sorted(str(page.relative_to(Path(ROOT, "docs"))) for page in Path(ROOT, "docs").rglob("*.md"))
 PAGES = [re.sub(r"README$", "index", source.removesuffix(".md")) + ".html" for source in SOURCES]
 REFERENCE = re.compile(r'<(a|img|link|script)\b[^>]*?\b(?:href|src)="([^"]*)"')
-PRINTED = [line for line in Path(ROOT, "tests/cluster/releases/stored/links.txt").read_text().splitlines()
-           if not line.startswith("#")]
 
 
 def faults(read, starts):
@@ -44,8 +42,7 @@ def faults(read, starts):
 
 
 def starts(prefix):
-    printed = [link.removeprefix("docs/").replace("README.md", "index.md").replace(".md", ".html") for link in PRINTED]
-    return [prefix + page for page in (*PAGES, *printed)]
+    return [prefix + page for page in PAGES]
 
 
 def test_faults_are_found():

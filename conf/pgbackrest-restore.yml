@@ -1,5 +1,5 @@
 # Bootstraps a new cluster from a pgBackRest backup, recovered to a point in time. Merge this into pgquorum.yml
-# after pgbackrest.yml, and take it out again when the new cluster has a full backup; see docs/reference/methods.md.
+# after pgbackrest.yml, and take it out again when the new cluster has a full backup; see docs/backup/own-tools.md.
 
 bootstrap:
   method: pgbackrest

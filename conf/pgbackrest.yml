@@ -1,4 +1,5 @@
-# Archiving and standby creation with pgBackRest. Merge this into pgquorum.yml on every node; see docs/reference/methods.md.
+# Archiving and standby creation with pgBackRest. Merge this into pgquorum.yml on every node;
+# see docs/backup/own-tools.md.
 
 postgresql:
   parameters:
@@ -10,7 +11,7 @@ postgresql:
   # pg_basebackup takes over while there is no backup or the repository is down.
   create_replica_methods: [pgbackrest, basebackup]
   pgbackrest:
-    # The newest full backup; docs/reference/methods.md says when an incremental one is safe.
+    # The newest full backup; docs/backup/own-tools.md says when an incremental one is safe.
     command: >-
       sh -c 'exec pgbackrest --stanza=main --delta restore
       --set="$(pgbackrest --stanza=main info | sed -n "s/.*full backup: //p" | tail -n 1)"'

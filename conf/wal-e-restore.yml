@@ -1,5 +1,5 @@
 # Bootstraps a new cluster from a WAL-E backup, recovered to a point in time. Merge this into pgquorum.yml after
-# wal-e.yml, and take it out again when the new cluster has a backup; see docs/reference/methods.md.
+# wal-e.yml, and take it out again when the new cluster has a backup; see docs/backup/own-tools.md.
 #
 # /etc/wal-e.d/origin names the prefix of the cluster that was backed up, and /etc/wal-e.d/env a new, empty one.
 

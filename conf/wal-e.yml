@@ -1,5 +1,5 @@
 # Archiving and standby creation with WAL-E, up to PostgreSQL 14. Merge this into pgquorum.yml on every node; see
-# docs/reference/methods.md.
+# docs/backup/own-tools.md.
 
 postgresql:
   parameters:

@@ -15,12 +15,12 @@ REPOSITORY = os.path.join(namespaces.STORE, "repository")
 
 
 class PlainCommand:
-    """The archive_command of docs/reference/methods.md, and pg_basebackup."""
+    """The archive_command of docs/backup/own-tools.md, and pg_basebackup."""
 
     backup_path = os.path.join(namespaces.STORE, "backup")
 
     def __init__(self) -> None:
-        with open(os.path.join(ROOT, "docs", "reference", "methods.md"), encoding="utf-8") as file:
+        with open(os.path.join(ROOT, "docs", "backup", "own-tools.md"), encoding="utf-8") as file:
             (command,) = re.findall(r"^```sh\n(.*DIR/%f.*)\n```", file.read(), re.MULTILINE)
         self.archive_command = command.replace("DIR", REPOSITORY)
         self.restore_command = f"test -e {REPOSITORY}/%f && cp {REPOSITORY}/%f %p"

@@ -1,4 +1,4 @@
-"""docs/backup.md: an owner sets up backups, and learns from the proof whether they can be restored."""
+"""docs/backup/backups.md: an owner sets up backups, and learns from the proof whether they can be restored."""
 
 import re
 import shutil

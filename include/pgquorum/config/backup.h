@@ -15,7 +15,7 @@
 #define BACKUP_MARK "archive/%s/pgquorum.mark"   /* in a directory, by the stanza; it holds repository_id */
 #define BACKUP_ENDED "true # backups have ended" /* archive_command, until a restart turns archive_mode off */
 
-/* The first pgBackRest that may write or read block-level backups. docs/pgbackrest.md has the reasons. */
+/* The first pgBackRest that may write or read block-level backups. docs/internals/archive.md has the reasons. */
 #define BACKUP_BLOCKS_VERSION "2.55"
 
 /* A member that holds the repository takes one upload of WAL at a time, and refuses others with these words. After a

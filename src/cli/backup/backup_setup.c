@@ -282,7 +282,7 @@ int backup_setup(const struct cli *cli, const struct cluster *c)
         rv = set_up(cli, c, &settings, stored, section);
     if (rv == 0 && json_given(stored, "repository") == NULL) {
         fputs("Note: by default, each minute with a write now costs every host a whole WAL segment. With segments of\n"
-              "16 MB that is up to 30 GB a day, which wears out an SD card; see docs/backup.md#disk-wear\n",
+              "16 MB that is up to 30 GB a day, which wears out an SD card; see docs/backup/repository.md#disk-wear\n",
               cli->io.err);
     }
     return rv;

@@ -1,6 +1,6 @@
 /* Reports the backups and the times that can be restored, from the members' last checks of the repository.
  *
- * GET /backups, and the summary of it in /cluster and /metrics (docs/backup.md). */
+ * GET /backups, and the summary of it in /cluster and /metrics (docs/backup/backups.md). */
 
 #include "http/internal.h"
 #include "pgquorum/agent/agent.h"

@@ -1,4 +1,4 @@
-"""The pgBackRest samples in conf/ with the real program, following docs/reference/methods.md."""
+"""The pgBackRest samples in conf/ with the real program, following docs/backup/own-tools.md."""
 
 import os
 import re

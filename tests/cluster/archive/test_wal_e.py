@@ -1,4 +1,4 @@
-"""The WAL-E samples in conf/ with the real program, following docs/reference/methods.md."""
+"""The WAL-E samples in conf/ with the real program, following docs/backup/own-tools.md."""
 
 import glob
 from pathlib import Path

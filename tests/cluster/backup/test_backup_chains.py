@@ -46,7 +46,7 @@ def test_a_spoiled_chain_is_restored_whole(make_cluster):
 def test_the_manuals_replica_method_avoids_a_spoiled_chain(make_cluster):
     cluster = spoiled_cluster(make_cluster)
     (standby,) = cluster.standbys()
-    blocks = re.findall(r"```yaml\n(.*?)```", Path(ROOT, "docs/reference/methods.md").read_text(), re.DOTALL)
+    blocks = re.findall(r"```yaml\n(.*?)```", Path(ROOT, "docs/backup/own-tools.md").read_text(), re.DOTALL)
     (method,) = (yaml.safe_load(block) for block in blocks if "create_replica_methods" in block)
     programs = new_directory(cluster, "programs")
     config = Path(standby.raft, "backup/pgbackrest.conf")

@@ -1,4 +1,4 @@
-"""Runs the examples of docs/tasks/off-site-copy.md, with directories of this machine for the other hosts."""
+"""Runs the off-site copy of docs/backup/repository.md, with directories of this machine for the other hosts."""
 
 import os
 import signal
@@ -19,7 +19,7 @@ class Vault:
     def __init__(self, make_cluster, cluster, name):
         self.make_cluster, self.path = make_cluster, new_directory(cluster, name)
         copying, self.restoring = (example.commands.replace("/srv/off-site", str(self.path))
-                                   for example in examples("tasks/off-site-copy.md"))
+                                   for example in examples("backup/repository.md"))
         self.script = copying.replace("postgres@node1:/mnt/backup", str(cluster.repository))
 
     def copy(self, **more):

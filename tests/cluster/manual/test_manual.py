@@ -43,7 +43,8 @@ def reference(root, mode):
 
 
 def test_links():
-    pages = [*MANUAL, *ROOT.glob("tests/*.md"), *ROOT.glob("tests/*/*.md"), *ROOT.glob("jepsen/*.md")]
+    others = "tests/*.md", "tests/*/*.md", "jepsen/*.md", "src/**/*.md"
+    pages = [*MANUAL, *(page for pattern in others for page in ROOT.glob(pattern))]
     assert {page: broken for page in pages if (broken := broken_links(page))} == {}
 
 

@@ -28,7 +28,7 @@ class Archive:
         self.closed = os.path.join(self.cluster.directory, "closed")
         self.expected = {}
         self.cluster.make_directory(self.path)
-        with open(os.path.join(ROOT, "docs", "reference", "methods.md"), encoding="utf-8") as file:
+        with open(os.path.join(ROOT, "docs", "backup", "own-tools.md"), encoding="utf-8") as file:
             documented = re.search(r"^test -e DIR/%f .*", file.read(), re.M).group()
         parameters = {"archive_command": command or f"test ! -e CLOSED || exit 1; {documented}", **parameters}
         parameters = {k: v.replace("CLOSED", self.closed).replace("DIR", self.path) for k, v in parameters.items()}

@@ -254,7 +254,7 @@ struct when {
     char text[CLI_TEXT_LEN]; /* to echo: the time in this host's zone, or a sentence on why it is refused */
     bool zone_assumed;       /* the text names none, so this host's was taken */
 };
-/* A time as people type it (docs/reference/times.md). */
+/* A time as people type it (docs/restore/cluster.md#the-target). */
 bool when_parse(const struct cli *cli, const char *text, struct when *ret);
 /* Likewise for a bound of a search, where "yesterday" and "today" are exact enough: they mean that day's start. */
 bool when_parse_bound(const struct cli *cli, const char *text, struct when *ret);

@@ -17,10 +17,11 @@ from lab.processes import wait_for
 
 FIRST = ["tutorial.md", "install.md"]  # they install the packages
 FIRST += ["monitoring.md"]  # it shows a cluster without risks, and a removed member is one until `rotate`
-LAST = ["security.md", "recovery.md"]  # one replaces the passwords, and the other leaves one member
+LAST = ["restore/rows.md"]  # it leaves a schema behind
+LAST += ["security.md", "recovery.md"]  # one replaces the passwords, and the other leaves one member
 APART = [*FIRST, *LAST, "everyday.md"]  # test_everyday.py runs that one
 APART += ["tasks/larger-disk.md", "tasks/leaving.md", "backup/repository.md"]  # each has its test in tests/cluster
-APART += ["tasks/staging.md"]  # and so has this one
+APART += ["restore/staging.md"]  # and so has this one
 ORDER = FIRST + [page for page in PAGES if page not in APART and any(e.hosts for e in examples(page))] + LAST
 RAFT_BACKUP = "/var/lib/postgresql/main.raft"
 PREPARE = ADD_DBA + """

@@ -1,4 +1,4 @@
-"""docs/restore.md: an owner drops a table, and gets it back."""
+"""docs/restore/cluster.md: an owner drops a table, and gets it back."""
 
 from pathlib import Path
 

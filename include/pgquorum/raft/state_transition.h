@@ -1,5 +1,5 @@
-/* A transition replaces the cluster's data on purpose, as a restore does (docs/restore.md). One procedure owns it, and
- * changes it by the command that replaces its own record, so the two never disagree.
+/* A transition replaces the cluster's data on purpose, as a restore does (docs/restore/cluster.md). One procedure owns
+ * it, and changes it by the command that replaces its own record, so the two never disagree.
  *
  *   NONE ──begin──► PREPARING ──reserve, switch──► TRIAL ──finish──► NONE
  *                       └──the procedure ends──► NONE  └──reserve, undo──► NONE

@@ -1,5 +1,5 @@
-/* Restores the cluster to an earlier point (docs/restore.md). The state machine's rules are in state_transition.h, and
- * the members' part in policy/transition.c. Nothing is changed before the plan has succeeded.
+/* Restores the cluster to an earlier point (docs/restore/cluster.md). The state machine's rules are in
+ * state_transition.h, and the members' part in policy/transition.c. Nothing is changed before the plan has succeeded.
  *
  *   "" ─► archive ─► plan ─► leave ─► copy ─► READY ─switch─► promote ─► open ─► TRIAL ─finish─► clean
  *                                               └─cancel─► clean    clean ◄─ open ◄─ promote ◄─undo─┘

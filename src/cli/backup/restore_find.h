@@ -1,5 +1,5 @@
 /* `pgquorum restore find` searches the WAL archive for the commit that destroyed data, so that the operator knows which
- * target to restore to (docs/tasks/rows-back.md). */
+ * target to restore to (docs/restore/rows.md). */
 #ifndef PGQUORUM_CLI_RESTORE_FIND_H
 #define PGQUORUM_CLI_RESTORE_FIND_H
 

@@ -1,4 +1,4 @@
-/* pgquorum restore table (docs/tasks/rows-back.md): takes the rows of tables from a restored copy to the primary.
+/* pgquorum restore table (docs/restore/rows.md): takes the rows of tables from a restored copy to the primary.
  *
  * Both sessions are the superuser's, so neither may run a function of the database's owner. SET ROLE would not help,
  * since a function can reset it. Therefore:
@@ -34,7 +34,7 @@ int table_load(const struct cli *cli, const struct cluster *c, const struct rest
 /* ---- shared by the files of the command. A function that returns false has printed the error. ---- */
 
 #define SCHEMA_PREFIX "restored_"
-#define KEYS_USED_AGAIN "docs/runbooks/rows-differ.md#when-keys-were-used-again"
+#define KEYS_USED_AGAIN "docs/restore/rows.md#when-keys-were-used-again"
 #define USE_QUOTES "A name with capitals needs quotes, as in '\"Orders\"'"
 
 /* The table $1 or its partitions, as rows of pg_class. `tree` has the partitioned tables too. */

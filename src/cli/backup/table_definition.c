@@ -106,7 +106,7 @@ static void write_foreign_key(struct buf *out, const char *sql)
     write_statement(out, "BEGIN ", sql);
     buf_printf(out,
                "    EXCEPTION WHEN foreign_key_violation THEN RAISE WARNING '%%', SQLERRM USING HINT =\n"
-               "        'All rows are back, but this key is %s; see docs/tasks/rows-back.md#a-dropped-table.';\n",
+               "        'All rows are back, but this key is %s; see docs/restore/rows.md#a-dropped-table.';\n",
                can_be_unchecked ? "NOT VALID" : "LEFT OUT");
     if (can_be_unchecked) {
         buf_printf(&unchecked, "%.*s NOT VALID;", (int)strlen(sql) - 1, sql);

@@ -18,7 +18,7 @@
 
 #include <string.h>
 
-#define DROPPED_TABLE "docs/tasks/rows-back.md#a-dropped-table"
+#define DROPPED_TABLE "docs/restore/rows.md#a-dropped-table"
 
 /* The tables $1, with all that belongs to them and that pg_dump writes for them. */
 #define OWN                                                                                      \

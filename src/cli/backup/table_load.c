@@ -17,7 +17,7 @@
 #include <stdlib.h>
 #include <time.h>
 
-#define USE_DUMP "`pgquorum restore dump` writes the table to a file instead; see docs/tasks/rows-back.md#to-a-file"
+#define USE_DUMP "`pgquorum restore dump` writes the table to a file instead; see docs/restore/rows.md#to-a-file"
 
 enum { BATCH_BYTES = 32 << 20,
        LAG_BYTES = BATCH_BYTES / 2,
@@ -86,7 +86,7 @@ static bool check_database(const struct cli *cli, const struct cluster *c, const
     result_auto *res = primary != NULL ? RESTORE_QUERY(cli, primary, sql, name) : NULL;
 
     if (res != NULL && PQntuples(res) == 0) {
-        cli_error(cli, "there is no database '%s'. If it was dropped, see docs/tasks/rows-back.md#a-dropped-database",
+        cli_error(cli, "there is no database '%s'. If it was dropped, see docs/restore/rows.md#a-dropped-database",
                   name);
     }
     *ret_oid = result_number(res, 0, 0);

@@ -11,7 +11,7 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/text.h"
 
-#define SUBSCRIBERS "docs/reference/restored-tables.md#subscribers"
+#define SUBSCRIBERS "docs/restore/rows.md#subscribers"
 #define NAMES "SELECT string_agg(DISTINCT quote_ident(pubname), ', ') FROM pg_publication p "
 
 enum { PUBLISHES_SCHEMAS = 150000 };

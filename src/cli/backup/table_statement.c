@@ -450,7 +450,7 @@ static void explain_unchecked(const struct target *t, struct buf *notes)
         named = key_fact(t, key, KEY_PARENT_NAME);
         buf_printf(notes,
                    "The transaction fails if a row of %s refers to one that %s has lost; see "
-                   "docs/runbooks/rows-differ.md#rows-that-are-left-out.\n",
+                   "docs/restore/rows.md#warnings.\n",
                    target_name(t), named);
     }
 }
@@ -486,7 +486,7 @@ static void explain(const struct writer *w, struct buf *notes)
                       "They also revive rows that were deleted on purpose since then.\n");
     if (ANY_OF(w->targets, w->nr, t, t->table->comparison.changed > 0)) {
         buf_printf(notes, "Rows with other contents count as updated, and stay as they are; see "
-                          "docs/tasks/rows-back.md#after-a-wrong-update.\n"
+                          "docs/restore/rows.md#after-a-wrong-update.\n"
                           "If they are new rows with old keys instead, do NOT run this; see " KEYS_USED_AGAIN ".\n");
     }
     if (ANY_OF(w->targets, w->nr, t, target_flag(t, CAN_CLASH))) {

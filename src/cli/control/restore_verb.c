@@ -1,5 +1,5 @@
-/* The restore subcommand (docs/restore.md). It chooses where the copy is made, and asks the questions; the cluster does
- * the work (agent/procedures/restore.c). */
+/* The restore subcommand (docs/restore/cluster.md). It chooses where the copy is made, and asks the questions; the
+ * cluster does the work (agent/procedures/restore.c). */
 
 #include "cli/backup/restore_find.h"
 #include "cli/backup/table.h"
@@ -629,7 +629,7 @@ static int prepare_for_table(struct restore *r, json_t *arguments, uint64_t data
         return cli_error(r->cli, "run this on a member that may become the primary");
     if (in_place && (member_is_leader(own) || other_standbys == 0)) {
         return cli_error(r->cli, "--in-place would overwrite the %s. Run it on one of two standbys, or see "
-                                 "docs/tasks/rows-back.md#where-the-copy-is-made",
+                                 "docs/restore/rows.md#if-there-is-too-little-room",
                          member_is_leader(own) ? "primary" : "only standby");
     }
     if (!in_place) {

@@ -212,7 +212,7 @@ static void add_held_back(const struct rebuild *r, json_t *list)
         "restore allow-jobs");
     (void)add(list, DETACHED_SUBJECT,
               json_string("Foreign servers and subscriptions reach nothing. To turn one on again, see "
-                          "docs/reference/restores.md#foreign-servers-and-subscriptions."));
+                          "docs/restore/staging.md#what-a-copy-does-not-run."));
 }
 
 void not_back_record(const struct rebuild *r)
@@ -307,10 +307,10 @@ bool not_back_is_trial(struct setup *s)
 static void show_trial(const struct setup *s, const json_t *list)
 {
     setup_say(s, "\nThis is a copy. It takes no backups, and runs no background jobs, subscriptions or hooks.");
-    setup_say(s, "%s passwords and access rules STILL WORK here: docs/tasks/staging.md",
+    setup_say(s, "%s passwords and access rules STILL WORK here: docs/restore/staging.md",
               has_subject(list, DETACHED_SUBJECT) ? "Foreign servers are off, but the original's"
                                                   : "The original's foreign tables,");
-    setup_say(s, "If it is to replace the original, first read docs/restore.md#what-is-not-back.");
+    setup_say(s, "If it is to replace the original, first read docs/restore/cluster.md#what-is-not-back.");
 }
 
 void not_back_show(struct setup *s)

@@ -1,4 +1,4 @@
-/* Cuts a trial copy off from the servers that its original uses (S42; docs/reference/restores.md has the way back).
+/* Cuts a trial copy off from the servers that its original uses (S42; docs/restore/cluster.md has the way back).
  *
  * The catalogs are changed directly, because ALTER would load the wrapper's library, which this host may lack, and a
  * database may have no PL/pgSQL to build such statements with. Nothing is forgotten, and each statement may be

@@ -89,7 +89,7 @@ def test_the_list_of_what_is_not_back(make_cluster):
         last = host.complete(*command, changed=False)
         entries = not_back(last)
         assert entries == not_back(first) and entries["rules"]["text"] in str(first["warnings"])
-        assert all(result["stderr"].endswith("docs/restore.md#what-is-not-back.\n") for result in (first, last))
+        assert all(result["stderr"].endswith("docs/restore/cluster.md#what-is-not-back.\n") for result in (first, last))
         assert entries["jobs"]["commands"] == ["sudo pgquorum restore allow-jobs"]
         assert {"rules", "settings", "trust", "address", "notifications", "name", "backups"} <= entries.keys()
         shown = re.search(r"as of the backup of (\S+ \d\d:\d\d:\d\d[-+]\d{4})\.", entries["rules"]["text"])[1]

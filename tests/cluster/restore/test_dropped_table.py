@@ -1,4 +1,4 @@
-"""`restore table` brings a dropped table back with its definition (docs/tasks/rows-back.md#a-dropped-table)."""
+"""`restore table` brings a dropped table back with its definition (docs/restore/rows.md#a-dropped-table)."""
 
 import os
 import re

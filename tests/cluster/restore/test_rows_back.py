@@ -1,4 +1,4 @@
-"""`restore find` and `restore table` (docs/tasks/rows-back.md)."""
+"""`restore find` and `restore table` (docs/restore/rows.md)."""
 
 import json
 import os
@@ -421,7 +421,7 @@ def test_old_rows_never_go_to_new_rows_with_their_keys(make_cluster):
 
     with step("the manual's statements insert the old rows with new keys"):
         said = table(cluster, "overtaken_orders")
-        page = Path(__file__).parents[3].joinpath("docs/runbooks/rows-differ.md").read_text()
+        page = Path(__file__).parents[3].joinpath("docs/restore/rows.md#warnings").read_text()
         recipe = re.search(r"```sql\n(BEGIN;.*?)```", page, re.S)[1]
         recipe = recipe.replace("restored_20260314_103107", restored_name(said).split(".")[0])
         app.sql(recipe.replace("customers", "overtaken").replace("orders", "overtaken_orders"))
@@ -551,7 +551,7 @@ def test_logins_limits_and_a_dropped_database(make_cluster):
         primary.sql("alter database app reset all")
         target = primary.value("select clock_timestamp()::text")
         primary.sql("drop database app")  # it removes the files before its commit, which is the first after the target
-        assert "rows-back.md#a-dropped-database" in refused(cluster, "table", "one", "--dbname=app", "--to", target)
+        assert "restore/rows.md#a-dropped-database" in refused(cluster, "table", "one", "--dbname=app", "--to", target)
         restore(cluster, "--to", target, "--new-directory", "--force")
         dump = Path(primary.data).parent / "app.sql"
         dump.write_text(restore(cluster, "dump", "--dbname=app", "--", "--create").stdout)

@@ -1,4 +1,4 @@
-"""Runs the examples of docs/tasks/staging.md."""
+"""Runs the examples of docs/restore/staging.md."""
 
 import os
 import shlex
@@ -19,7 +19,7 @@ from lab.story import step
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
 
-PASSWORD, SCRIPT, MAKE, STRING, REFRESH = examples("tasks/staging.md")
+PASSWORD, SCRIPT, MAKE, STRING, REFRESH = examples("restore/staging.md")
 ODD = "it's a=b \\ c"
 FEW_LINES = 12
 

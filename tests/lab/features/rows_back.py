@@ -1,4 +1,4 @@
-"""The story of docs/tasks/rows-back.md, for any kind of host."""
+"""The story of docs/restore/rows.md, for any kind of host."""
 
 import json
 import re

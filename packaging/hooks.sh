@@ -104,7 +104,7 @@ after_install() {
   if ! unit_runs "$1"; then
     doc=${1%/bin/*}/share/doc/pgquorum
     echo "pgquorum.service does not run $1: an earlier installation overrides it." >&2
-    echo "See $doc/docs/upgrades.md#from-a-source-installation-to-the-package." >&2
+    echo "See $doc/docs/upgrade/updates.md#from-a-source-installation-to-the-package." >&2
   elif [ "$agent" != 0 ]; then
     config=$(tr '\0' '\n' <"/proc/$agent/cmdline" | sed -n 3p)
     if policy_forbids restart || ! "$1" restart-agent --config-file "$config"; then

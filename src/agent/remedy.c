@@ -70,7 +70,7 @@ static const struct {
                "nothing", .local = true, .elects = true},
     [REPAIR] = {"repair", "systemctl restart pgquorum", "once you have removed the cause that `pgquorum list` shows",
                 "nothing", .local = true, .elects = true},
-    [KEEP_UPGRADE] = {"keep_upgrade", .runbook = "docs/runbooks/upgrade-by-hand.md#if-pg_upgrade-has-already-run",
+    [KEEP_UPGRADE] = {"keep_upgrade", .runbook = "docs/upgrade/major.md#if-pg_upgrade-has-already-run",
                       .condition = "if you have run pg_upgrade on @", .loses = "the commits that @ lacked then"},
     [RESTART] = {"restart", "pgquorum restart @ --force", "if the maintenance allows it", "nothing",
                  .reasons = {REASON_paused_not_running}},

@@ -127,9 +127,9 @@ def test_rpm_scriptlets(site, packages):
 
 @pytest.mark.parametrize("site", ["bookworm"], indirect=True)
 def test_from_a_source_installation_to_the_package(site, deb):
-    """Three hosts with the last release in /usr/local, then the steps in docs/upgrades.md."""
+    """Three hosts with the last release in /usr/local, then the steps in docs/upgrade/updates.md."""
     program = releases.build(releases.LAST)
-    manual = (ROOT / "docs/upgrades.md").read_text()
+    manual = (ROOT / "docs/upgrade/updates.md").read_text()
     steps = re.search(r"From a source installation to the package\n.*?```sh\n(.*?)```", manual, re.S)[1]
     hosts = site.add(3)
     for host in hosts:

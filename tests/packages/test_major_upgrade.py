@@ -1,4 +1,4 @@
-"""`pgquorum upgrade` from Debian 12's PostgreSQL 15 to Debian 13's 17, and the purge of 15 (docs/major-upgrade.md)."""
+"""`pgquorum upgrade` from Debian 12's PostgreSQL 15 to Debian 13's 17, and the purge of 15 (docs/upgrade/major.md)."""
 
 import pytest
 

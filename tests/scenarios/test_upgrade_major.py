@@ -1,4 +1,4 @@
-"""docs/major-upgrade.md: an owner tries a new major version, goes back, and then upgrades for good."""
+"""docs/upgrade/major.md: an owner tries a new major version, goes back, and then upgrades for good."""
 
 import pytest
 

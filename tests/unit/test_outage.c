@@ -290,7 +290,7 @@ static void test_a_failover_gives_up_an_upgrade_by_hand(void **state)
     p[0].running = p[0].primary = p[1].in_sync = p[2].in_sync = false;
     has_data(0, "system_id_mismatch", "");
     s[1].server_version = 130021;
-    expect_remedies(REPAIR("n0") "follow docs/runbooks/upgrade-by-hand.md#if-pg_upgrade-has-already-run (the commits "
+    expect_remedies(REPAIR("n0") "follow docs/upgrade/major.md#if-pg_upgrade-has-already-run (the commits "
                                  "that n0 lacked then); pgquorum failover --candidate n1 (any commits that n1 has not "
                                  "received, and any pg_upgrade on n0: the cluster stays on PostgreSQL 13); ");
 }

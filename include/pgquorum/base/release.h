@@ -10,7 +10,7 @@ enum { PREVIOUS_COMMAND_FORMAT = 5 }; /* no older release knows it, so it tells 
 /* Ends each refusal. */
 #define RELEASE_WAYS_UP                                                                                                \
     "Either upgrade every member to " PREVIOUS_RELEASE " first, one by one; or run `pgquorum pause`, stop the agents " \
-    "on all hosts, upgrade and start them, and run `pgquorum resume` (docs/upgrades.md#from-an-older-release)"
+    "on all hosts, upgrade and start them, and run `pgquorum resume` (docs/upgrade/updates.md#from-an-older-release)"
 
 /* False for "", the version of a member that has been admitted and has not yet reported one. */
 bool release_is_too_old(const char *version);

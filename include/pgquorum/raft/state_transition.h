@@ -7,7 +7,7 @@
  * The worker prepares the new data on a reserved timeline while the primary serves. The switch makes that timeline the
  * floor. The former primary is then the keeper of the former data, and an undo is the same switch to it.
  *
- * A major upgrade (docs/major-upgrade.md) is the other kind:
+ * A major upgrade (docs/upgrade/major.md) is the other kind:
  *
  *   NONE ──convert──► CONVERTING ──commit──► TRIAL ──finish──► NONE
  *                         │                  ▲   └──reserve, undo──► UNDONE ──a member catches up, or finish──► NONE

@@ -311,7 +311,7 @@ static bool may_rebuild(struct procedure_call *c, const json_t *result)
     if (c->upgrade.stale_indexes[0] == '\0' || c->upgrade.cannot_shut_out[0] == '\0')
         return true;
     procedure_say(c, "%-7s %s cannot keep clients out while indexes are rebuilt; see "
-                     "docs/reference/major-upgrades.md#what-is-refused",
+                     "docs/upgrade/major.md#what-the-check-can-find",
                   "refused", c->upgrade.cannot_shut_out);
     return refuse(c, "a check has refused the upgrade");
 }

@@ -1,4 +1,4 @@
-/* A major upgrade (docs/major-upgrade.md). The state machine's rules are in state_transition.h, the members' part is in
+/* A major upgrade (docs/upgrade/major.md). The state machine's rules are in state_transition.h, the members' part is in
  * policy/transition.c, and the jobs are in src/jobs/upgrade/.
  *
  *   "" ─► check ─► rehearse ─► READY ─confirm─► checkpoint ─► convert ─► open            upgrade.c

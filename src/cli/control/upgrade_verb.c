@@ -1,4 +1,4 @@
-/* `pgquorum upgrade` (docs/major-upgrade.md). It chooses the keeper, the standby that keeps the old version for a
+/* `pgquorum upgrade` (docs/upgrade/major.md). It chooses the keeper, the standby that keeps the old version for a
  * rollback, and asks for confirmations. The cluster does the work (agent/procedures/upgrade.h). */
 
 #include "cli/internal.h"

@@ -244,7 +244,7 @@ static void check_archive(struct report *r)
                         "%s uses an archive that is not pgBackRest's, where the WAL of both versions would have the "
                         "same names; %s",
                         names[i],
-                        renewed ? "the new version needs a new place" : "see docs/major-upgrade.md#backups");
+                        renewed ? "the new version needs a new place" : "see docs/upgrade/major.md#backups");
         }
     }
     if (needed && pgbackrest_version(&job->repository, r->to) == 0)

@@ -177,7 +177,7 @@ bool indexes_check_partitions(struct report *r)
         return names != NULL;
     return report_refuse(r, "%zu table(s) are partitioned by text that PostgreSQL %u may sort or convert differently, "
                             "so queries would miss rows: %s. %s their partitions until after the upgrade; see "
-                            "docs/major-upgrade.md#partitions-by-text",
+                            "docs/upgrade/major.md#partitions-by-text",
                          json_object_size(names), r->to, report_list(names),
                          r->found.other_icu ? "Install a build of that version with the old one's ICU, or detach"
                                             : "Detach");

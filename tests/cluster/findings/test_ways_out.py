@@ -1,5 +1,5 @@
 """When no member can start, the steps that `explain` prints lead to a primary with the rows (L29). They are those of
-sections 3 and 4 of docs/recovery.md, and of docs/runbooks/upgrade-by-hand.md."""
+sections 3 and 4 of docs/recovery.md, and of docs/upgrade/major.md#upgrading-by-hand."""
 
 import os
 import shlex
@@ -155,7 +155,7 @@ def test_every_raft_directory_is_lost_and_then_an_upgrade_by_hand(make_cluster):
     for node in cluster.nodes:
         node.start()
     steps = advised(primary, "mount_data", "keep_upgrade", "failover")
-    assert "upgrade-by-hand.md" in steps["keep_upgrade"]["command"]
+    assert "upgrade/major.md" in steps["keep_upgrade"]["command"]
     assert f"pg_upgrade on {primary}: the cluster stays on PostgreSQL" in steps["failover"]["loses"]
     seen_everywhere(primary, "data_foreign", "wrong", primary, "upgraded by hand")
     for node in cluster.nodes:

@@ -99,7 +99,7 @@ def test_cluster_of_init_and_join_grows_and_is_upgraded(make_cluster):
 
 @pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces")
 def test_all_at_once_in_a_pause(make_cluster):
-    """The steps of "From an older release" in docs/upgrades.md."""
+    """The steps of "From an older release" in docs/upgrade/updates.md."""
     cluster, new = released_cluster(make_cluster, TOO_OLD, options=["--vip", "192.0.2.100/24"], host_type=CabledHost,
                                     kind=VipCluster)
 

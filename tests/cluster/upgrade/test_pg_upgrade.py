@@ -1,4 +1,4 @@
-"""A new major version of PostgreSQL: docs/runbooks/upgrade-by-hand.md. pg_upgrade gives the data another system
+"""A new major version of PostgreSQL: docs/upgrade/major.md#upgrading-by-hand. pg_upgrade gives the data another system
 identifier also within one version, and Debian has no two."""
 
 import os

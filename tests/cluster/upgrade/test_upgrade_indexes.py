@@ -171,9 +171,9 @@ def test_partitions_by_text_are_refused_and_the_manual_leads_on(make_cluster):
     started = node.value("select pg_postmaster_start_time()")
     said = refused(cluster, *to(18), "--yes")
     assert "public.customers in shop" in said and node.value("select pg_postmaster_start_time()") == started
-    assert "docs/major-upgrade.md#partitions-by-text" in said
+    assert "docs/upgrade/major.md#partitions-by-text" in said
 
-    section = Path(ROOT, "docs/major-upgrade.md").read_text().split("## Partitions by text")[1].split("\n## ")[0]
+    section = Path(ROOT, "docs/upgrade/major.md").read_text().split("## Partitions by text")[1].split("\n## ")[0]
     before, after = re.findall(r"```sql\n(.*?)```", section, re.S)
     as_clerk(node, before)
     upgrade(cluster, *to(18), "--yes")

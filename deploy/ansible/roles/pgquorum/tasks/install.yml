@@ -24,7 +24,7 @@
   register: pgquorum_copy
 
 # A newer package replaces the running agent, which must not happen on a majority at once. Beside a member that is too
-# old, the package refuses, and this task fails with its message (docs/upgrades.md#from-an-older-release).
+# old, the package refuses, and this task fails with its message (docs/upgrade/updates.md#from-an-older-release).
 - name: Install pgquorum
   ansible.builtin.apt:
     deb: /var/cache/pgquorum.deb

@@ -18,7 +18,7 @@ from lab.processes import wait_for
 FIRST = ["tutorial.md", "install.md"]  # they install the packages
 FIRST += ["monitoring.md"]  # it shows a cluster without risks, and a removed member is one until `rotate`
 LAST = ["restore/rows.md"]  # it leaves a schema behind
-LAST += ["security.md", "recovery.md"]  # one replaces the passwords, and the other leaves one member
+LAST += ["secure/security.md", "recovery.md"]  # one replaces the passwords, and the other leaves one member
 APART = [*FIRST, *LAST, "everyday.md"]  # test_everyday.py runs that one
 APART += ["tasks/larger-disk.md", "tasks/leaving.md", "backup/repository.md"]  # each has its test in tests/cluster
 APART += ["restore/staging.md"]  # and so has this one
@@ -182,7 +182,7 @@ class Reader:
 
     def bring_credentials(self):
         host = self.members[0]
-        host.run(f"install -m 644 /var/lib/pgquorum/main-node1/secrets/clients-ca.crt {HOME}/ca.crt")
+        host.run(f"install -o dba -m 644 /var/lib/pgquorum/main-node1/secrets/clients-ca.crt {HOME}/ca.crt")
         configuration = yaml.safe_load(host.path("/etc/pgquorum/pgquorum.yml").read_text())
         self.placeholders["PASSWORD"] = configuration["restapi"]["authentication"]["password"]
 

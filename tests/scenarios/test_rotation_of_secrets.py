@@ -1,4 +1,4 @@
-"""docs/security.md: an owner removes a host, and rotates all that it knew."""
+"""docs/secure/security.md: an owner removes a host, and rotates all that it knew."""
 
 import base64
 import http.client

@@ -1,4 +1,5 @@
-/* Join tokens in the replicated state, and the hosts that have used them. See docs/security.md, "Join tokens". */
+/* Join tokens in the replicated state, and the hosts that have used them. See
+ * docs/secure/security.md#join-tokens. */
 #ifndef PGQUORUM_STATE_TOKENS_H
 #define PGQUORUM_STATE_TOKENS_H
 

@@ -148,5 +148,5 @@ void join_firewall_advice(const struct joiner *joiner, struct buf *out)
         write_ufw(setup, addresses, out);
     EACH_KEY(unresolved, name)
         buf_printf(out, "That leaves out %s, whose address this host cannot look up.\n", name);
-    buf_printf(out, "Applications and load balancers need rules of their own; see docs/security.md#ports");
+    buf_printf(out, "Applications and load balancers need rules of their own; see docs/secure/security.md#ports");
 }

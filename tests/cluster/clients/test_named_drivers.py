@@ -19,7 +19,7 @@ from lab.processes import on_terminal, popen_user, wait_for
 from lab.story import step
 
 DOCS = Path(__file__).parents[3] / "docs"
-PAGE = (DOCS / "clients.md").read_text() + (DOCS / "reference/drivers.md").read_text()
+PAGE = (DOCS / "secure/certificates.md").read_text() + (DOCS / "reference/drivers.md").read_text()
 PINS = ("go/go.mod", "requirements.txt", "hikari/SHA256SUMS", "postgres.js/package.json", "node-postgres/package.json")
 # The page's name of each driver, and the lab's names of its versions.
 VERSIONS = {"libpq": ["libpq"], "psycopg 3": ["psycopg 3"], "pgJDBC": ["jdbc"], "HikariCP": ["HikariCP"],

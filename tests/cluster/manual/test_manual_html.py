@@ -64,7 +64,7 @@ def test_the_site(tmp_path):
     styles = "".join(file.read_text() for file in tmp_path.rglob("*.css"))
     assert styles and re.findall(r"""(?:url\(|@import )['"]?(?:\w+:)?//\S*""", styles) == []
     entries = json.loads((tmp_path / "search/search_index.json").read_text())["docs"]
-    assert "8008" in next(entry["text"] for entry in entries if entry["location"] == "security.html#ports")
+    assert "8008" in next(each["text"] for each in entries if each["location"] == "secure/security.html#ports")
 
 
 def test_the_site_replaces_no_other_directory(tmp_path):
@@ -82,8 +82,8 @@ def test_the_pages_of_an_agent(make_cluster):
 
     assert faults(read, starts("/docs/")) == []
     assert [source for source in SOURCES if not (read(f"/docs/{source}") or "").startswith("# ")] == []
-    page = read("/docs/security.html")
+    page = read("/docs/secure/security.html")
     assert "<title>Security - pgquorum</title>" in page and "<th>Port</th>" in page
     assert [node.status(path) for path in ("/docs", "/docs/", "/docs/runbooks", "/docs/runbooks/")] == [302] * 4
-    for path in ("/docs/absent.html", "/docs/images/", "/docs/../docs/security.html"):
+    for path in ("/docs/absent.html", "/docs/images/", "/docs/../docs/secure/security.html"):
         assert node.rest(path)[0] == 404

@@ -67,7 +67,7 @@ def test_psql_through_pgbouncer_as_security_md_says(make_cluster):
     (host,) = cluster.nodes
     host.start_pooler()
     cluster.cli("certificate", "install", "--name", SHARED, *Company(cluster, "public").issue(SHARED))
-    page = (Path(__file__).parents[3] / "docs/reference/certificates.md").read_text()
+    page = (Path(__file__).parents[3] / "docs/secure/certificates.md").read_text()
     advice = re.search(r'`-d "(port=6432 .*)"`', page)[1].replace("6432", str(host.pooler_port))
 
     def psql(words):

@@ -88,7 +88,7 @@ postgresql:
   # callbacks:
   #   on_role_change: /etc/pgquorum/on_role_change.sh
 
-# vip:                    # an address that follows the primary: docs/virtual-ip.md
+# vip:                    # an address that follows the primary: docs/connect/address.md#a-virtual-ip
 #   address: 10.0.0.100/24
 
 tags: {}

@@ -87,7 +87,7 @@ class Prepared(Ledger):
     Transactions with a negative ID are prepared and then rolled back."""
 
     name = "prepared"
-    timeouts = (None,)  # nothing holds back the cancel of a COMMIT PREPARED (docs/clients.md)
+    timeouts = (None,)  # nothing holds back the cancel of a COMMIT PREPARED (docs/connect/applications.md)
     tables = ("create table jepsen_prepared (id bigint primary key)",)
     configuration = {"postgresql": {"parameters": {"max_prepared_transactions": 20}}}
 

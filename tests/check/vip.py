@@ -1,4 +1,4 @@
-"""The virtual IP is on at most one host, outside the overlap that docs/virtual-ip.md states."""
+"""The virtual IP is on at most one host, outside the overlap that docs/connect/address.md#a-virtual-ip states."""
 
 from itertools import groupby
 

@@ -1,4 +1,4 @@
-"""docs/pgbouncer.md, with Debian's package and service."""
+"""docs/connect/pgbouncer.md, with Debian's package and service."""
 
 import contextlib
 import json

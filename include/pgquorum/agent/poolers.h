@@ -1,8 +1,8 @@
 #ifndef PGQUORUM_POOLERS_H
 #define PGQUORUM_POOLERS_H
 
-/* Drives the PgBouncer instances of the `pgbouncer` section (docs/pgbouncer.md). It reads the agent's state, and
- * influences it in one way: a planned stop of the primary waits for poolers_may_stop(). */
+/* Drives the PgBouncer instances of the `pgbouncer` section (docs/connect/pgbouncer.md). It reads the agent's state,
+ * and influences it in one way: a planned stop of the primary waits for poolers_may_stop(). */
 
 #include "pgquorum/agent/agent.h"
 

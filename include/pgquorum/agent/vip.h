@@ -4,7 +4,8 @@
 #include "pgquorum/agent/vip_claim.h"
 #include "pgquorum/raft/status.h"
 
-/* The agent's side of the virtual IP (docs/virtual-ip.md). It writes the claim to the guard's page and never waits. */
+/* The agent's side of the virtual IP (docs/connect/address.md#a-virtual-ip). It writes the claim to the guard's page
+ * and never waits. */
 
 struct guard;
 struct log;

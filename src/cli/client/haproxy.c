@@ -169,7 +169,7 @@ static void write_head(struct buf *out, int ttl_s)
     buf_printf(out,
                "# /etc/haproxy/haproxy.cfg, from `pgquorum dsn -f haproxy`.\n"
                "# Print it again when the members or ttl change.\n"
-               "# Port %d leads to the primary, port %d to the standbys. docs/tasks/haproxy.md explains the rest.\n"
+               "# Port %d leads to the primary, port %d to the standbys. docs/connect/address.md explains the rest.\n"
                "# This host must reach the members' REST ports, which show anybody the cluster's state and\n"
                "# settings, but no passwords or rows.\n",
                HAPROXY_PRIMARY_PORT, HAPROXY_STANDBYS_PORT);

@@ -116,7 +116,7 @@ int pgbouncer_check_mode(struct setup *s)
     if (kept != NULL && !same_text(given, kept)) {
         return setup_fail(s, SETUP_FAILED,
                           "%s sets %s pooling, and was left as it is. Repeat the command without --pool-mode, or see "
-                          "docs/pgbouncer.md#change-the-mode",
+                          "docs/connect/pgbouncer.md#change-the-mode",
                           ini_path(s, path), kept);
     }
     if (kept == NULL && s->resumed && s->cli->config->pgbouncer.manage_access)

@@ -117,7 +117,7 @@ static void say_settings(const struct cli *cli, const struct cluster *c, const s
         say_note(cli, "Do not give this to Go's lib/pq, which needs an option for transaction pooling. Use -f go.");
     if (by_transaction && may_prepare)
         say_note(cli, "Before PgBouncer 1.22, turn off the driver's prepared statements; see "
-                      "docs/reference/drivers.md#lists-of-hosts-and-pgbouncer");
+                      "docs/connect/drivers.md#through-pgbouncer");
     if (how->driver == FOR_JDBC && (how->route != VIA_VIP || addresses_nr > 1))
         say_note(cli, "With HikariCP, set validationTimeout=250, or each idle connection to a lost host costs 10 s.");
 }

@@ -39,7 +39,7 @@ class Database:
         routes = {
             "hosts": next(url for url in urls if f"{first.address}:" in url),
             "vip": next(url for url in urls if f"@{cluster.host}:" in url),
-            "haproxy": f"postgresql://{NAME}@127.0.0.1:{PRIMARY_PORT}/{NAME}?sslmode=require",  # docs/clients.md
+            "haproxy": f"postgresql://{NAME}@127.0.0.1:{PRIMARY_PORT}/{NAME}?sslmode=require",  # as in the manual
         }
         password = Path(first.directory, f"database-{NAME}.password").read_text().strip()
         self.routes = {route: make_dsn(url, password=password) for route, url in routes.items()}

@@ -1,5 +1,5 @@
-"""An owner in a cloud follows docs/clients.md for a year. The strings, options, commands and paths are read from that
-page, and each application is a real driver behind the real HAProxy."""
+"""An owner in a cloud follows docs/connect/address.md for a year. The strings, options, commands and paths are read
+from the manual, and each application is a real driver behind the real HAProxy."""
 
 import contextlib
 import json
@@ -22,7 +22,7 @@ from lab.processes import on_terminal, popen_user, wait_for
 from lab.story import step
 
 DOCS = Path(__file__).parents[3] / "docs"
-PAGE = (DOCS / "clients.md").read_text() + (DOCS / "secure/certificates.md").read_text()
+PAGE = (DOCS / "connect/address.md").read_text() + (DOCS / "secure/certificates.md").read_text()
 # The page's name of each driver, and the lab's.
 APPLICATIONS = {"libpq": "libpq", "pgx": "pgx", "lib/pq": "lib/pq", "asyncpg": "asyncpg", "postgres.js": "postgres.js",
                 "node-postgres": "npm", "pgJDBC": "jdbc", "psycopg 3": "psycopg 3", "HikariCP": "HikariCP"}

@@ -1,4 +1,4 @@
-"""Clients that use what `pgquorum dsn` prints (docs/clients.md). tests/bench/clients measures the times."""
+"""Clients that use what `pgquorum dsn` prints (docs/connect/address.md). tests/bench/clients measures the times."""
 
 import contextlib
 import io

@@ -1,4 +1,4 @@
-"""The lines of docs/clients.md for Django and SQLAlchemy, with the strings that pgquorum prints."""
+"""The lines of docs/connect/drivers.md for Django and SQLAlchemy, with the strings that pgquorum prints."""
 
 import contextlib
 import os
@@ -14,7 +14,7 @@ from lab.features.drivers import DRIVERS, PYPI, WRITERS, application_cluster, pr
 pytestmark = [pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces"),
               pytest.mark.skipif(not DRIVERS, reason="needs PGQUORUM_TEST_DRIVERS")]
 
-PAGE = (Path(__file__).parents[3] / "docs/reference/drivers.md").read_text()
+PAGE = (Path(__file__).parents[3] / "docs/connect/drivers.md").read_text()
 SECTION = PAGE.partition("## Django and SQLAlchemy")[2].partition("\n## ")[0]
 LINES = {name: (form, line) for name, form, line in re.findall(r"^\| (.+) \| `(\w+)` \| `(.+)` \|$", SECTION, re.M)}
 WRITE = "insert into writes default values returning host(inet_server_addr())"

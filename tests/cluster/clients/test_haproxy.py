@@ -1,4 +1,4 @@
-"""The file that `pgquorum dsn -f haproxy` prints, with the installed HAProxy and Debian 13's (docs/tasks/haproxy.md).
+"""The file that `pgquorum dsn -f haproxy` prints, with the installed HAProxy and Debian 13's.
 tests/bench/clients measures the times."""
 
 import contextlib

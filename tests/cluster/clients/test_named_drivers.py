@@ -1,5 +1,5 @@
-"""Every driver in the table of docs/clients.md runs with what `pgquorum dsn` prints, and verifies the server. The
-options that an application must add are read from that page."""
+"""Every driver in the table of docs/connect/drivers.md runs with what `pgquorum dsn` prints, and verifies the
+server. The options that an application must add are read from that page."""
 
 import contextlib
 import json
@@ -19,7 +19,7 @@ from lab.processes import on_terminal, popen_user, wait_for
 from lab.story import step
 
 DOCS = Path(__file__).parents[3] / "docs"
-PAGE = (DOCS / "secure/certificates.md").read_text() + (DOCS / "reference/drivers.md").read_text()
+PAGE = (DOCS / "secure/certificates.md").read_text() + (DOCS / "connect/drivers.md").read_text()
 PINS = ("go/go.mod", "requirements.txt", "hikari/SHA256SUMS", "postgres.js/package.json", "node-postgres/package.json")
 # The page's name of each driver, and the lab's names of its versions.
 VERSIONS = {"libpq": ["libpq"], "psycopg 3": ["psycopg 3"], "pgJDBC": ["jdbc"], "HikariCP": ["HikariCP"],

@@ -1,4 +1,4 @@
-"""The lines of docs/reference/drivers.md for Rails and PHP, with Debian's packages."""
+"""The lines of docs/connect/drivers.md for Rails and PHP, with Debian's packages."""
 
 import os
 import re
@@ -17,7 +17,7 @@ INSTALLED = all(Path("/usr/share/doc", name).exists() for name in PACKAGES)
 pytestmark = [pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()), reason="needs root and namespaces"),
               pytest.mark.skipif(not INSTALLED, reason="needs scripts/install-dependencies --drivers")]
 
-BLOCKS = dict(re.findall(r"^```(yaml|php)\n(.*?)^```", (DOCS / "reference/drivers.md").read_text(), re.M | re.S))
+BLOCKS = dict(re.findall(r"^```(yaml|php)\n(.*?)^```", (DOCS / "connect/drivers.md").read_text(), re.M | re.S))
 WRITE = "insert into writes default values returning host(inet_server_addr())"
 RAILS = f"""
 require "active_record"; require "erb"; require "yaml"

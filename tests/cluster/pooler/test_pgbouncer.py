@@ -1,4 +1,4 @@
-"""The agents drive real PgBouncer processes (docs/pgbouncer.md)."""
+"""The agents drive real PgBouncer processes (docs/connect/pgbouncer.md)."""
 
 import contextlib
 import os

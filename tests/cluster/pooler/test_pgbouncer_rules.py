@@ -138,7 +138,7 @@ def test_a_database_that_sets_a_role(host):
 
 
 def test_the_ways_to_drop_a_pooled_database(host):
-    """As docs/pgbouncer.md gives them."""
+    """As docs/connect/pgbouncer.md gives them."""
     host.sql("create role bob login createdb password 'secret'")
     direct = host.dsn(user="bob", password="secret")
 

@@ -19,7 +19,7 @@ def test_strict_mode_from_the_start(make_cluster):
     cluster.cli("restart", first.name, "--pending", "--force")
     with ThreadPoolExecutor() as pool, closing(first.connect(dbname="app")) as session:
         try:
-            # Without the commit module, the retry of a cancelled commit waits only if it writes (docs/clients.md).
+            # Without the commit module, the retry of a cancelled commit waits only if it writes.
             insert = "insert into t values (1) on conflict do nothing"
             cancelled = begin_commit(pool, first, session, f"create table t (n int primary key); {insert}")
             session.cancel()

@@ -1,4 +1,4 @@
-"""Applications with each driver of docs/clients.md, configured as `pgquorum dsn` prints, and a pulled cable.
+"""Applications with each driver of docs/connect/drivers.md, configured as `pgquorum dsn` prints, and a pulled cable.
 
 Each client in writers/ runs one connection per mode, and prints "MODE EPOCH" at its first commit on each primary.
 `busy` inserts every 100 ms, `idle` waits for a line on standard input, and `waiting` is in a long statement. Each

@@ -15,7 +15,7 @@ from lab.features.appliance import ADD_DBA, HOME, as_dba
 from lab.features.examples import PAGES, examples, not_printed
 from lab.processes import wait_for
 
-FIRST = ["tutorial.md", "install.md"]  # they install the packages
+FIRST = ["start/tutorial.md", "start/install.md"]  # they install the packages
 FIRST += ["monitoring.md"]  # it shows a cluster without risks, and a removed member is one until `rotate`
 LAST = ["connect/pgbouncer.md", "restore/rows.md", "connect/address.md"]  # they leave a pooler, a schema and an address
 LAST += ["secure/security.md", "recovery.md"]  # one replaces the passwords, and the other leaves one member

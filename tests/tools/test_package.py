@@ -33,7 +33,8 @@ def test_contents(tmp_path):
         assert f"\nExecStart={prefix}/bin/pgquorum container\n" in unit
         doc = files / "share/doc/pgquorum"
         for path in (files / "share/man/man1/pgquorum.1.gz", files / "share/bash-completion/completions/pgquorum",
-                     doc / "conf/pgquorum.yml", doc / "docs/install.md", doc / "LICENSE", doc / "licenses/LGPL-3"):
+                     doc / "conf/pgquorum.yml", doc / "docs/start/install.md", doc / "LICENSE",
+                     doc / "licenses/LGPL-3"):
             assert path.stat().st_size > 0
         assert "with linking exception" in (doc / "licenses/raft.copyright").read_text()
 

@@ -222,7 +222,7 @@ def test_runbook_opens_and_events_have_no_placeholder(make_cluster, page):
     wait_for(lambda: page.driver.title == "Rejoining after a failover - pgquorum", "the linked page")
 
     dashboard = f"http://{primary.address}:{primary.rest_port}/dashboard"
-    page.driver.get(f"{dashboard}?page=/docs/concepts.md#compared-with-other-tools")
+    page.driver.get(f"{dashboard}?page=/docs/start/concepts.md#compared-with-other-tools")
     page.shows("h2:target", "Compared with other tools")
     wait_for(lambda: (widths := page.read("img", "naturalWidth")) and all(widths), "the figures")
     page.driver.get(f"{dashboard}?page=//example.invalid/docs/x.md")

@@ -82,7 +82,7 @@ def test_the_readme_shows_the_session_of_the_tutorial():
     """The tutorial is run, and its output compared."""
     session = re.search(r"```console\n(.*?)```", (ROOT / "README.md").read_text(), re.S)[1].splitlines()
     lines = [line.removeprefix("$ ") for line in session if not line.startswith("#")]
-    assert lines and set(lines) - set((ROOT / "docs/tutorial.md").read_text().splitlines()) == set()
+    assert lines and set(lines) - set((ROOT / "docs/start/tutorial.md").read_text().splitlines()) == set()
 
 
 def test_pages_cited_by_the_sources_exist():

@@ -1,4 +1,4 @@
-"""The commands of docs/install.md, on hosts with systemd."""
+"""The commands of docs/start/install.md, on hosts with systemd."""
 
 import re
 import subprocess

@@ -19,7 +19,7 @@ def test_backups_to_s3(make_cluster):
     words = shlex.split(command.replace("\\\n", "").replace("BUCKET", bucket.data.name))[3:]
     words[words.index("--s3-endpoint") + 1] = bucket.endpoint
     done = backup(cluster, *words, f"--s3-ca-file={bucket.ca_file}", input=f"{s3.KEY}\n{s3.SECRET}\n")
-    assert "passphrase  " in done.stderr and "init --from-backup s3://backups/pgquorum" in done.stdout + done.stderr
+    assert "passphrase  " in done.stderr and "init --from-backup 's3://backups/pgquorum'" in done.stdout
     assert len(backup_json(cluster, "list")["backups"]) == 1
 
 

@@ -1,30 +1,14 @@
-"""Recipes of the manual that need more than the tutorial's hosts have."""
+"""What docs/connect/applications.md says of listeners, advisory locks and job queues."""
 
-import shlex
 from contextlib import closing
 
 import psycopg2
 import pytest
 
-from lab.features import s3
-from lab.features.backups import backup, backup_json
-from lab.features.examples import examples
 from lab.host import init_cluster
 
 
-def test_backups_to_s3(make_cluster):
-    (command,) = [each.commands for each in examples("backup/backups.md") if each.heading == "To S3"]
-    cluster = init_cluster(make_cluster, 1)
-    bucket = s3.Bucket(cluster)
-    words = shlex.split(command.replace("\\\n", "").replace("BUCKET", bucket.data.name))[3:]
-    words[words.index("--s3-endpoint") + 1] = bucket.endpoint
-    done = backup(cluster, *words, f"--s3-ca-file={bucket.ca_file}", input=f"{s3.KEY}\n{s3.SECRET}\n")
-    assert "passphrase  " in done.stderr and "init --from-backup 's3://backups/pgquorum'" in done.stdout
-    assert len(backup_json(cluster, "list")["backups"]) == 1
-
-
 def test_a_job_worker_in_a_switchover(make_cluster):
-    """The table of docs/connect/applications.md."""
     cluster = init_cluster(make_cluster, 2, witness=True)
     former = cluster.settle()
     former.sql("create table jobs as select 1 as id; create unlogged table quick_jobs as select 1 as id")

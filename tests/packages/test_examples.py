@@ -17,6 +17,7 @@ from lab.processes import wait_for
 
 FIRST = ["start/tutorial.md", "start/install.md"]  # they install the packages
 FIRST += ["monitoring.md"]  # it shows a cluster without risks, and a removed member is one until `rotate`
+FIRST += ["upgrade/major.md"]  # it removes the old version's programs
 LAST = ["connect/pgbouncer.md", "restore/rows.md", "connect/address.md"]  # they leave a pooler, a schema and an address
 LAST += ["secure/security.md", "recovery.md"]  # one replaces the passwords, and the other leaves one member
 APART = [*FIRST, *LAST, "everyday.md"]  # test_everyday.py runs that one

@@ -91,8 +91,12 @@ def test_1_8_failover_after_pause(batman):
     batman.order("pause", "batman", node=n0)
     wait_for(lambda: batman.key("lock")["unenforced"], "the pause is in force")
     assert n0.stop() == 0
-    batman.order("resume", "batman", node=n1)
+    wait_for(lambda: batman.key("lock")["abandoned"], "the others know that it may still run")
+    assert batman.ctl("resume", "batman", node=n1)[0] == 1, "Patroni would promote n2 beside it"
+    code, text = batman.ctl("failover", "batman", "--candidate", n2.name, "--unfenced", n0.name, "--force", node=n1)
+    assert code == 0 or "may still be in progress" in text, text  # the lease can outlast the command's wait of 20 s
     within(24, n2.writable, "n2 is primary")
+    batman.order("resume", "batman", node=n1)
     assert n0.writable(), "the old one is open, without an agent"
     within(10, lambda: "recovery" in str(n2.rest("/history")[1]), "the history says why")
     within(10, lambda: "on_role_change primary batman" in n2.told(), "the callback of n2")

@@ -145,14 +145,15 @@ def other_build(cluster):
 
 
 def test_paused_primary_without_the_lock(make):
-    """The operator resumes although the primary's agent was stopped. Its guard hears the new primary."""
+    """The operator replaces a primary whose agent was stopped, although it still runs. Its guard hears the new one."""
     cluster = make().start()
     old = cluster.wait_healthy()
     served_by(cluster, old)
     cluster.cli("pause", "--wait")
     assert old.stop() == 0
     wait_renewals(cluster, old, 2)
-    cluster.cli("resume", node=next(node for node in cluster.nodes if node is not old))
+    new = next(node for node in cluster.nodes if node is not old)
+    cluster.cli("failover", "--candidate", new.name, "--unfenced", old.name, "--force", node=new)
     served_by(cluster, cluster.wait_primary(other_than=old))
     assert old.postmaster()
 

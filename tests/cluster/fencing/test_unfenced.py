@@ -155,10 +155,11 @@ def test_standbys_stay_with_a_primary_that_is_left_running_in_pause(quorum):
         quorum.cli("pause", "--wait")
         assert old.stop() == 0
         for node in standbys:
-            wait_for(lambda: "automatic failover is off" in node.log(), f"{node} to see the lock free")
+            wait_for(lambda: quorum.members(node)[old.name]["state"] == "unreachable", f"{node} to miss that agent")
         writers.wait_writes(20)
         assert old.value(RECEIVERS) == 2
-        quorum.patch({"pause": None})
+        quorum.cli("failover", "--candidate", standbys[0].name, "--unfenced", old.name, "--force", node=standbys[0])
+        quorum.patch({"pause": None}, standbys[0])
         quorum.wait_primary(other_than=old)
         assert_nothing_lost(quorum, writers, old)
 

@@ -226,7 +226,7 @@ def test_a_reverted_site_has_repeated_a_promotion(make_cluster, real_rows, stale
     """Its primary had a synchronous standby, so only the Raft log shows that the cluster never knew of it."""
     cluster = site_cluster(make_cluster, {"east": 2, "west": 1}, mode="standby", options=["--ttl", "3"])
     stale, neighbour, real = cluster.nodes
-    cluster.cli("edit-config", "--force", "--set", "boot_timeout=1")
+    cluster.cli("edit-config", "--force", "--set", "boot_timeout=0")  # or east would wait for west (S283)
     stale.sql("create table t as select 1 as n")
     for node in (real, neighbour, stale):
         node.stop()
@@ -267,7 +267,7 @@ def test_a_site_is_reverted_after_a_takeover(make_cluster):
     """Its primary has more WAL than the fork, so only the records show that pg_rewind would begin too late."""
     cluster = site_cluster(make_cluster, {"east": 2, "west": 1}, mode="standby", options=["--ttl", "3"])
     stale, neighbour, real = cluster.nodes
-    cluster.cli("edit-config", "--force", "--set", "boot_timeout=1")
+    cluster.cli("edit-config", "--force", "--set", "boot_timeout=0")  # or east would wait for west (S283)
     stale.sql("create table t as select 1 as n; create table u (n int)")
     for node in (real, neighbour, stale):
         node.stop()

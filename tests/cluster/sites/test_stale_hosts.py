@@ -220,7 +220,10 @@ def test_a_whole_site_is_reverted(make_cluster):
         snapshot.revert()
     for node in east:
         node.start()
-    wait_for(lambda: any(node.status("/primary") == 200 for node in east), "east to give up waiting")
+    for node in east:
+        wait_reason(node, "start_awaits_partner")
+    cluster.cli("failover", "--candidate", east[0].name, "--force", node=east[0])  # the owner forgets the switchover
+    wait_for(lambda: east[0].status("/primary") == 200, "east to lead")
     west.start()
     for node in east:
         wait_reason(node, "gave_way")

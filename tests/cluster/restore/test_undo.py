@@ -26,6 +26,7 @@ def test_an_undo_keeps_the_former_data_of_the_worker(make_cluster):
         assert rows(keeper) == []
 
     with step("the worker's former data still has it"):
+        assert len(beside(worker)) == 1
         (kept,) = beside(worker)
         assert f"{worker.name} keeps its own former data in DATA_DIR{kept.suffix}" in said
         assert os.path.getsize(kept / table) > 0 and (kept / "global/pg_control").exists()

@@ -97,6 +97,7 @@ struct slot_proof {
     uint64_t lsn;  /* last known position of its consumer, 0 none */
     uint64_t given; /* the holder: newest generation that a slot of this name was given here, 0 none */
     bool giving;    /* ... and the slot has not been seen with it */
+    uint64_t giving_lsn; /* ... where that slot was then */
     const char *reason; /* why the holder makes it anew; static, NULL nothing known */
     uint32_t xmin; /* a standby: what the primary kept itself when it began to keep rows for us, 0 not seen yet */
     uint64_t xmin_lsn; /* ... and what was confirmed there then */

@@ -15,16 +15,22 @@ enum {
     ASSUMED_REPLAY = 32 << 20,
 };
 
-static void measure(struct speed_meter *m, uint64_t at_ms, uint64_t lsn, uint64_t end_lsn)
+/* A link that has become slow usually stays so. One slow record says little about the replay of the others, and a
+ * switchover would be refused for it. */
+enum slowdown { SLOWDOWN_AVERAGED,
+                SLOWDOWN_AT_ONCE };
+
+static void measure(struct speed_meter *m, enum slowdown slowdown, uint64_t at_ms, uint64_t lsn, uint64_t end_lsn)
 {
     if (m->at_ms != 0 && at_ms < m->at_ms + SAMPLE_MS)
         return;
     if (m->at_ms != 0 && lsn > m->lsn) {
         uint64_t seen = MAX((lsn - m->lsn) * 1000 / (at_ms - m->at_ms), 1);
         bool was_busy = lsn + BACKLOG_BYTES < m->end_lsn;
+        bool replaces = m->bytes_per_s == 0 || (slowdown == SLOWDOWN_AT_ONCE && seen < m->bytes_per_s);
 
         if (was_busy)
-            m->bytes_per_s = m->bytes_per_s == 0 ? seen : (m->bytes_per_s + seen) / 2;
+            m->bytes_per_s = replaces ? seen : (m->bytes_per_s + seen) / 2;
         else if (m->bytes_per_s != 0) /* it has also waited for WAL, so it is at least so fast */
             m->bytes_per_s = MAX(m->bytes_per_s, seen);
     }
@@ -39,11 +45,12 @@ void wal_speed_advance(struct wal_speed *speed, const struct ha_view *v)
     bool answers = pg->run == PG_RUN_UP && pg->recovery && pg->query_ms != 0 && !pg->query_failing;
 
     if (answers && pg->receiver_streaming)
-        measure(&speed->receive, pg->query_ms, pg->received_lsn, MAX(pg->latest_end_lsn, v->lock.holder_lsn));
+        measure(&speed->receive, SLOWDOWN_AT_ONCE, pg->query_ms, pg->received_lsn,
+                MAX(pg->latest_end_lsn, v->lock.holder_lsn));
     else
         speed->receive.at_ms = 0;
     if (answers && !pg->replay_paused && !pg->replay_delayed)
-        measure(&speed->replay, pg->query_ms, pg->replayed_lsn, pg->received_lsn);
+        measure(&speed->replay, SLOWDOWN_AVERAGED, pg->query_ms, pg->replayed_lsn, pg->received_lsn);
     else
         speed->replay.at_ms = 0;
 }

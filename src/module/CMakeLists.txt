@@ -3,7 +3,11 @@
 get_directory_property(warnings COMPILE_OPTIONS)
 list(FILTER warnings INCLUDE REGEX "^-W")
 add_library(commit_module MODULE alter_system.c early_login.c gate.c guard_slot.c hold_commit.c hold_report.c
-            hold_stream.c module.c server.c stop_log.c)
+            hold_stream.c module.c omit_zeros.c own_segment.c receiver.c resume_stream.c server.c short_message.c
+            stop_log.c
+            # The linker keeps only the functions that the module calls, and exports none of them.
+            ../base/buf.c ../base/lsn.c ../pgdata/formats/conninfo.c ../pgdata/wal/segment.c ../pgdata/wal/wal_end.c)
+target_include_directories(commit_module PRIVATE ${libpq_INCLUDE_DIRS})
 add_library(wal_filter MODULE rewind/filter.c)
 
 foreach(name commit_module wal_filter)
@@ -17,3 +21,5 @@ foreach(name commit_module wal_filter)
     DEPENDS ${name} ${CMAKE_SOURCE_DIR}/cmake/embed.cmake VERBATIM)
   add_library(${name}_bytes STATIC ${CMAKE_CURRENT_BINARY_DIR}/${name}_bytes.c)
 endforeach()
+target_compile_options(commit_module PRIVATE -ffunction-sections -fdata-sections)
+target_link_options(commit_module PRIVATE -Wl,--gc-sections,--version-script=${CMAKE_CURRENT_SOURCE_DIR}/exports.map)

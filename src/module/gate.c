@@ -125,6 +125,12 @@ void gate_pass(void)
     admitted = true;
 }
 
+void gate_pass_prepared(void)
+{
+    admitted = true;
+    gate_pass();
+}
+
 void gate_event(unsigned event)
 {
     if (event != ABI_XACT_EVENT_COMMIT && event != ABI_XACT_EVENT_PREPARE && event != ABI_XACT_EVENT_ABORT)

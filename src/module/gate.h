@@ -14,6 +14,8 @@
 bool gate_init(void);
 /* Before each statement. It may not return. */
 void gate_pass(void);
+/* Instead, before COMMIT PREPARED and ROLLBACK PREPARED, which end a transaction that has passed. */
+void gate_pass_prepared(void);
 /* Whether this session waits at the gate, or an error has just ended that wait. */
 bool gate_holds_session(void);
 /* Before a commit that writes, once SIGTERM is intercepted. It may not return. */

@@ -125,7 +125,7 @@ void guard_slot_attach(void)
     struct receiver_functions *functions;
     const char *start;
 
-    if (servers_send != NULL || WalReceiverFunctions == NULL)
+    if (servers_send != NULL)
         return;
     start = GetConfigOption(MODULE_SLOT_START, true, false);
     if (start == NULL)

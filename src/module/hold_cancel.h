@@ -19,6 +19,13 @@
 #define MODULE_MANAGED_SET "pgquorum.manages_synchronous_set"
 /* Likewise, unless postgresql.allow_alter_system is set. So a server that has left pgquorum refuses nothing. */
 #define MODULE_REFUSES_ALTER_SYSTEM "pgquorum.refuses_alter_system"
+/* Likewise, on a standby whose upstream is a member. Its WAL receiver then sets the second one for its connection. */
+#define MODULE_FOLLOWS_MEMBER "pgquorum.follows_member"
+#define MODULE_OMIT_ZEROS "pgquorum.omit_zeros"
+/* A WAL receiver that gets other bytes than its standby has replayed writes the replayed position into the first file,
+ * and exits. The agent renames it to the second if the upstream is only damaged. No copy of the data includes them. */
+#define MODULE_OVERLAP_DIFFERS "pg_stat_tmp/pgquorum.differs"
+#define MODULE_OVERLAP_DAMAGED "pg_stat_tmp/pgquorum.damaged"
 /* The module's hint and the agent's finding name the edit-config command that replaces ALTER SYSTEM. It shows a value
  * only if that is made of these characters, and if the parameter is not an extension's. Any other might be a secret,
  * such as a command or a connection string, or might need quotes. */

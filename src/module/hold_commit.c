@@ -193,8 +193,13 @@ void hold_commit_event(unsigned event)
  * once, and that releases it. */
 static void on_utility(void *statement, void *b, void *c, void *d, void *e, void *f, void *g, void *h)
 {
-    gate_pass();
-    if (!IsTransactionBlock() && server_statement_is(statement, "COMMIT PREPARED"))
+    bool commits_prepared = !IsTransactionBlock() && server_statement_is(statement, "COMMIT PREPARED");
+
+    if (commits_prepared || (!IsTransactionBlock() && server_statement_is(statement, "ROLLBACK PREPARED")))
+        gate_pass_prepared();
+    else
+        gate_pass();
+    if (commits_prepared)
         hold();
     standard_ProcessUtility(statement, b, c, d, e, f, g, h);
 }

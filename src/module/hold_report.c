@@ -80,10 +80,10 @@ static void send_message(void *connection, const char *message, int len)
     servers_send(connection, (const char *)&report, sizeof(report));
 }
 
-/* A worker loads the table of functions, and commits at least once, before it connects to its publisher. */
+/* A subscription's worker commits at least once before it connects to its publisher. Other workers send no report. */
 void hold_report_attach(void)
 {
-    if (servers_send != NULL || WalReceiverFunctions == NULL)
+    if (servers_send != NULL)
         return;
     servers_send = server_receiver_functions()->send;
     server_receiver_functions()->send = send_message;

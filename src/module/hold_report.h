@@ -9,7 +9,7 @@
 #ifndef PGQUORUM_HOLD_REPORT_H
 #define PGQUORUM_HOLD_REPORT_H
 
-/* Before each commit of a background worker. It acts once, and only in a subscription's worker. */
+/* Before each commit of a background worker. It acts once. */
 __attribute__((visibility("hidden"))) void hold_report_attach(void);
 
 #endif

@@ -14,9 +14,7 @@ enum { SLEEP_MAX_MS = 20,
        KEEPALIVE_MS = 500,
        ALL_ENTRIES = 0 }; /* instead of the hash of one entry of a cache */
 
-/* Types of messages. Those of replication travel inside COPY_DATA. */
-enum { DATA_ROW = 'D',
-       COPY_DATA = 'd' };
+enum { DATA_ROW = 'D' }; /* a type of message */
 
 static struct comm_methods ours;
 static const struct comm_methods *servers;
@@ -161,11 +159,9 @@ void hold_stream_attach(void)
     if (!am_db_walsender)
         return;
     priority_offset = SENDER_PRIORITY_OFFSET(server_major());
-    servers = PqCommMethods;
-    memcpy(&ours, servers, COMM_METHODS_LEN(server_major()));
+    servers = server_replace_output(&ours);
     ours.putmessage = put_message;
     ours.putmessage_noblock = put_stream_message;
-    PqCommMethods = &ours;
 }
 
 /* ---- consumers that poll with SQL ---- */

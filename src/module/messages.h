@@ -5,9 +5,18 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+enum { COPY_DATA = 'd' }; /* the others travel inside this one */
+
 enum { WAL_DATA = 'w',
+       SHORT_WAL_DATA = 'Z', /* our own: short_message.h */
        KEEPALIVE = 'k',
        STATUS_UPDATE = 'r' };
+
+/* The bytes follow. */
+struct __attribute__((packed)) wal_data {
+    char type;
+    uint64_t start_lsn, wal_end_lsn, time;
+};
 
 struct __attribute__((packed)) keepalive {
     char type;

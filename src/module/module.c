@@ -16,6 +16,8 @@
  *   stop_log.c      keeps the statements that a stop ends out of the log
  *   guard_slot.c    stops an import whose slot somebody has moved
  *   alter_system.c  refuses a setting that only one member would have
+ *   resume_stream.c lets a standby fetch only the WAL that it lacks
+ *   omit_zeros.c    keeps the padding of a WAL segment off the network
  *
  * This file loads them. */
 #include "alter_system.h"
@@ -26,6 +28,8 @@
 #include "hold_commit.h"
 #include "hold_report.h"
 #include "hold_stream.h"
+#include "omit_zeros.h"
+#include "receiver.h"
 #include "server.h"
 #include "server_abi.h"
 #include "stop_log.h"
@@ -45,6 +49,7 @@ static void on_transaction(unsigned event, void *unused)
     if (!connected && event == ABI_XACT_EVENT_PRE_COMMIT) {
         early_login_keep_worker();
         hold_stream_attach();
+        omit_zeros_attach_sender();
         connected = true;
     }
     if (MyBgworkerEntry != NULL && event == ABI_XACT_EVENT_PRE_COMMIT) {
@@ -115,6 +120,7 @@ void _PG_init(void) /* NOLINT(bugprone-reserved-identifier): PostgreSQL's name *
         emit_log_hook = on_report;
     hold_commit_init();
     hold_stream_init();
+    receiver_init();
     show_owners_libraries();
     snprintf(proof, sizeof(proof), MODULE_LOADED, (int)getpid());
     SetConfigOption(MODULE_PARAMETER, proof, ABI_PGC_POSTMASTER, ABI_PGC_S_ARGV);

@@ -62,7 +62,25 @@ uint64_t server_confirmed_lsn(void)
 
 struct receiver_functions *server_receiver_functions(void)
 {
-    return (struct receiver_functions *)&WalReceiverFunctions[RECEIVER_FUNCTIONS_INDEX(server_major())];
+    return (struct receiver_functions *)(void *)&WalReceiverFunctions[RECEIVER_FUNCTIONS_INDEX(server_major())];
+}
+
+const struct comm_methods *server_replace_output(struct comm_methods *ours)
+{
+    const struct comm_methods *servers = PqCommMethods;
+
+    memcpy(ours, servers, COMM_METHODS_LEN(server_major()));
+    PqCommMethods = ours;
+    return servers;
+}
+
+void server_fail(const char *message)
+{
+    if (errstart(ERROR_LEVEL(server_major()), NULL, 0, NULL, NULL)) {
+        errmsg_internal("%s", message);
+        errfinish(NULL, 0, NULL);
+    }
+    abort();
 }
 
 /* The postmaster writes this status before it signals its children. It overwrites the file in place, which needs no

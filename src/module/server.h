@@ -5,6 +5,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+struct comm_methods;
+
 #pragma GCC visibility push(hidden)
 int server_number(const char *setting);
 int server_major(void);
@@ -20,8 +22,11 @@ bool server_reload(void);
 bool server_commits_wait(void);
 /* The position up to which those standbys have released commits. It only grows. */
 uint64_t server_confirmed_lsn(void);
-/* Only in a process that has loaded WalReceiverFunctions. */
 struct receiver_functions *server_receiver_functions(void);
+/* Copies the functions that send to the client into `ours`, and makes the server use those. Returns the former ones. */
+const struct comm_methods *server_replace_output(struct comm_methods *ours);
+/* Raises an ERROR. */
+_Noreturn void server_fail(const char *message);
 /* Whether the postmaster has begun a shutdown. It may be called in a signal handler. */
 bool server_stops(void);
 /* Sleeps, and then acts on a cancel request, a termination or the postmaster's death as PostgreSQL does. So it may not

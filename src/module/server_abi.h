@@ -86,15 +86,26 @@ struct stream_options {
     bool is_logical;
     char *slot_name;
     uint64_t start_lsn;
+    uint32_t timeline; /* of a physical stream */
 };
+
+/* The beginning of WalReceiverConn, which no header shows. */
+struct receiver_connection {
+    struct pg_conn *libpq;
+};
+
+/* walrcv_connect, the first of WalReceiverFunctionsType. Each argument fits into a pointer, and the module only passes
+ * them on. Before version 17 there are fewer. */
+typedef struct receiver_connection *connect_function(const char *conninfo, void *, void *, void *, void *, void *);
 
 /* From walrcv_startstreaming to walrcv_send, and their place among the functions of WalReceiverFunctionsType. */
 typedef bool start_function(void *connection, struct stream_options *options);
+typedef void end_function(void *connection, uint32_t *ret_next_timeline);
 typedef int receive_function(void *connection, char **message, int *socket);
 typedef void send_function(void *connection, const char *message, int len);
 struct receiver_functions {
     start_function *start;
-    void (*end)(void);
+    end_function *end;
     receive_function *receive;
     send_function *send;
 };
@@ -125,6 +136,7 @@ typedef void signal_handler(int signo);
 
 struct ErrorData;
 struct Latch;
+struct List;
 
 void RegisterXactCallback(void (*callback)(unsigned event, void *argument), void *argument);
 bool HistoricSnapshotActive(void);
@@ -138,7 +150,12 @@ void ProcessConfigFile(unsigned context);
 void SyncRepInitConfig(void);
 bool RecoveryInProgress(void);
 uint64_t GetXLogInsertRecPtr(void);
+uint64_t GetXLogReplayRecPtr(uint32_t *ret_timeline);
 void XLogFlush(uint64_t lsn);
+struct List *readTimeLineHistory(uint32_t timeline);
+bool tliInHistory(uint32_t timeline, struct List *history);
+uint64_t tliSwitchPoint(uint32_t timeline, struct List *history, uint32_t *ret_next);
+void load_file(const char *name, bool restricted);
 bool PostmasterIsAliveInternal(void);
 int WaitLatch(struct Latch *latch, int events, long timeout_ms, uint32_t wait_event);
 void SetLatch(struct Latch *latch);
@@ -176,7 +193,8 @@ extern void (*emit_log_hook)(struct ErrorData *error);
 extern const struct comm_methods *PqCommMethods;
 extern struct wal_sender *MyWalSnd;
 extern struct wal_senders *WalSndCtl;
-extern void **WalReceiverFunctions;
+extern connect_function **WalReceiverFunctions;
+void (*load_external_function(const char *library, const char *name, bool must_exist, void **ret_handle))(void);
 uint64_t GetFlushRecPtr(uint32_t *ret_timeline); /* before version 15 it reads no argument */
 void CacheRegisterSyscacheCallback(int cache, void (*callback)(uintptr_t argument, int cache, uint32_t hash),
                                    uintptr_t argument); /* a later version has an enumeration for the cache */

@@ -25,6 +25,8 @@ fuzz_target(status core)
 fuzz_target(command core)
 fuzz_target(state core)
 fuzz_target(join joinprotocol)
+fuzz_target(short_message base)
+target_sources(fuzz_short_message PRIVATE ${CMAKE_SOURCE_DIR}/src/module/short_message.c)
 
 fuzz_target(engine engine_mutants)
 fuzz_target(dcs sim)

@@ -131,6 +131,43 @@ static void test_only_the_whole_range_agrees(void **state)
     }
 }
 
+static enum wal_sequel sequel(uint64_t own_lsn, uint64_t flushed_lsn)
+{
+    struct wal_comparison comparison = {{".", SEGMENT, BLOCK, 1}, own_lsn, START, flushed_lsn, open_other, NULL};
+
+    return wal_sequel(&comparison);
+}
+
+static void test_only_a_linked_successor_shows_damage(void **state)
+{
+    uint64_t first = append(100, 0), previous = wal.previous, last = append(104, 0), end = append(104, 0);
+
+    (void)state;
+    save(1);
+    append(100, 0);
+    wal.bytes[last + 50] ^= 1;
+    save(2);
+    assert_int_equal(sequel(end, end), WAL_SEQUEL_AWAITED);
+    assert_int_equal(sequel(end, wal.end), WAL_SEQUEL_OURS);
+
+    wal.end = first; /* another history, whose one record ends where our two do */
+    wal.previous = previous;
+    assert_int_equal(append((uint32_t)(end - first), 0), end);
+    append(100, 0);
+    save(2);
+    assert_int_equal(sequel(end, wal.end), WAL_SEQUEL_OTHER);
+
+    wal.end = first; /* ... or lies across that position */
+    wal.previous = previous;
+    append(2 * BLOCK, 0);
+    save(2);
+    assert_int_equal(sequel(end, START + BLOCK), WAL_SEQUEL_AWAITED);
+    assert_int_equal(sequel(end, wal.end), WAL_SEQUEL_OTHER);
+
+    remove_segment(2, START / SEGMENT);
+    assert_int_equal(sequel(end, UINT64_MAX), WAL_SEQUEL_OTHER);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -139,6 +176,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_a_record_across_the_fork, setup, teardown),
         cmocka_unit_test_setup_teardown(test_a_torn_record_is_no_difference, setup, teardown),
         cmocka_unit_test_setup_teardown(test_only_the_whole_range_agrees, setup, teardown),
+        cmocka_unit_test_setup_teardown(test_only_a_linked_successor_shows_damage, setup, teardown),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

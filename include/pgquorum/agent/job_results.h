@@ -107,7 +107,8 @@ JSON_STRUCT(restore_plan, RESTORE_PLAN)
 JSON_STRUCT(flush_result, FLUSH_RESULT)
 #define KEEP_FILES_RESULT(X) X(TEXT, no_login) X(TEXT, no_room) X(FLAG, certain) /* that the source has lost them */
 JSON_STRUCT(keep_files_result, KEEP_FILES_RESULT)
-#define COMPARE_WAL_RESULT(X) X(COUNT, agreement) /* enum wal_agreement */ X(COUNT, lsn)
+#define COMPARE_WAL_RESULT(X) X(COUNT, agreement) /* enum wal_agreement */ X(COUNT, lsn) \
+    X(COUNT, sequel) /* enum wal_sequel */
 JSON_STRUCT(compare_wal_result, COMPARE_WAL_RESULT)
 /* clang-format on */
 

@@ -81,10 +81,24 @@ static json_t *result_of(enum wal_agreement agreement, uint64_t lsn)
     return compare_wal_result_json((struct compare_wal_result){.agreement = agreement, .lsn = lsn});
 }
 
+static const char end_query[] = "SELECT pg_current_wal_flush_lsn() - '0/0', pg_current_wal_insert_lsn() - '0/0'";
+
+static json_t *result_with_sequel(struct primary_wal *wal, struct wal_comparison *comparison,
+                                  struct compare_wal_result result)
+{
+    result_auto *end = wal->conn != NULL ? QUERY(wal->job, wal->conn, end_query) : NULL;
+
+    if (wal->conn != NULL && end == NULL)
+        return NULL;
+    comparison->own_lsn = member_count(wal->job->host, "overlap_lsn");
+    comparison->until_lsn = end != NULL ? result_number(end, 0, 0) : UINT64_MAX;
+    result.sequel = wal_sequel(comparison);
+    return wal->failed ? NULL : compare_wal_result_json(result);
+}
+
 json_t *job_compare_wal(struct backup_job *job)
 {
     static const char test_query[] = "SELECT pg_read_binary_file('PG_VERSION', 0, 0, true)";
-    static const char end_query[] = "SELECT pg_current_wal_flush_lsn() - '0/0', pg_current_wal_insert_lsn() - '0/0'";
     const json_t *in = job->host;
     uint64_t fork_lsn = member_count(in, "fork_lsn"), lsn = 0;
     struct primary_wal wal = {.job = job,
@@ -121,5 +135,7 @@ json_t *job_compare_wal(struct backup_job *job)
         comparison.until_lsn = result_number(end, 0, 0);
     }
     agreement = wal_compare(&comparison, &lsn);
+    if (!wal.failed && agreement != WAL_DIFFERS && member_count(in, "overlap_lsn") != 0)
+        return result_with_sequel(&wal, &comparison, (struct compare_wal_result){.agreement = agreement, .lsn = lsn});
     return wal.failed ? NULL : result_of(agreement, lsn);
 }

@@ -307,7 +307,7 @@ bool pgconf_is_recovery(const char *name)
 bool pgconf_is_custom(const char *name)
 {
     return strcasecmp(name, "pgquorum.epoch") == 0 || strcasecmp(name, MODULE_MANAGED_SET) == 0 ||
-           strcasecmp(name, MODULE_REFUSES_ALTER_SYSTEM) == 0;
+           strcasecmp(name, MODULE_REFUSES_ALTER_SYSTEM) == 0 || strcasecmp(name, MODULE_FOLLOWS_MEMBER) == 0;
 }
 
 /* Recovery settings the user may give for a running standby; the others belong to the agent. */
@@ -542,6 +542,8 @@ json_t *pgconf_parameters(const struct pgconf_in *in, struct buf *warnings)
         rv |= put(out, MODULE_MANAGED_SET, "on");
     if (!postgresql_flag(NULL, in->dynamic, "allow_alter_system"))
         rv |= put(out, MODULE_REFUSES_ALTER_SYSTEM, "on");
+    if (in->standby && !in->remote)
+        rv |= put(out, MODULE_FOLLOWS_MEMBER, "on");
     if (in->epoch != 0) {
         snprintf(text, sizeof(text), "%" PRIu64, in->epoch);
         rv |= put(out, "pgquorum.epoch", text);

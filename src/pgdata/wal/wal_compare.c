@@ -125,3 +125,29 @@ enum wal_agreement wal_compare(const struct wal_comparison *comparison, uint64_t
     buf_close(&c.batch);
     return agreement;
 }
+
+static bool keep_first(void *ctx, const struct wal_record *record)
+{
+    struct comparing *c = ctx;
+
+    c->agreed = (struct own_record){record->lsn, record->end, record->link, record->crc};
+    return false;
+}
+
+/* A flush ends with a record, or with a page. */
+enum wal_sequel wal_sequel(const struct wal_comparison *comparison)
+{
+    const struct wal_files *files = &comparison->own;
+    uint64_t own_lsn = comparison->own_lsn;
+    struct comparing next = {.request = comparison, .first_lsn = own_lsn - own_lsn % files->block_size}, last = {0};
+    struct wal_source source = {files->segment_size, files->block_size, open_other, keep_first, &next};
+
+    if (comparison->until_lsn <= own_lsn)
+        return WAL_SEQUEL_AWAITED;
+    (void)wal_walk_at(&source, own_lsn);
+    if (next.agreed.end == 0)
+        return comparison->until_lsn % files->block_size == 0 ? WAL_SEQUEL_AWAITED : WAL_SEQUEL_OTHER;
+    last.cursor = (struct wal_cursor){.lsn = next.agreed.link, .exact = true};
+    (void)wal_search(files, BATCH_BYTES, &last.cursor, keep_first, &last);
+    return last.agreed.lsn == next.agreed.link && last.agreed.end == own_lsn ? WAL_SEQUEL_OURS : WAL_SEQUEL_OTHER;
+}

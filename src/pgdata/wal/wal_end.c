@@ -461,7 +461,7 @@ static bool is_damaged_at(const struct wal_reader *r, uint64_t lsn)
     return true;
 }
 
-static uint64_t walk(const struct wal_source *source, uint64_t lsn, struct buf *whole, bool *ret_damaged)
+static uint64_t walk(const struct wal_source *source, uint64_t lsn, bool exact, struct buf *whole, bool *ret_damaged)
 {
     struct wal_reader r = {.source = source,
                            .archived = ret_damaged != NULL,
@@ -473,7 +473,7 @@ static uint64_t walk(const struct wal_source *source, uint64_t lsn, struct buf *
 
     if (r.block_size < BLOCK_MIN || r.block_size > BLOCK_MAX)
         return lsn;
-    for (lsn = first_record(&r, lsn - lsn % r.block_size);; lsn = r.record.end) {
+    for (lsn = exact ? lsn : first_record(&r, lsn - lsn % r.block_size);; lsn = r.record.end) {
         r.record.end = read_record(&r, lsn, 0);
         if (r.record.end == 0)
             break;
@@ -489,19 +489,24 @@ static uint64_t walk(const struct wal_source *source, uint64_t lsn, struct buf *
 
 uint64_t wal_walk(const struct wal_source *source, uint64_t segment)
 {
-    return walk(source, segment * source->segment_size, NULL, NULL);
+    return walk(source, segment * source->segment_size, false, NULL, NULL);
 }
 
 uint64_t wal_walk_from(const struct wal_source *source, uint64_t lsn)
 {
-    return walk(source, lsn, NULL, NULL);
+    return walk(source, lsn, false, NULL, NULL);
+}
+
+uint64_t wal_walk_at(const struct wal_source *source, uint64_t lsn)
+{
+    return walk(source, lsn, true, NULL, NULL);
 }
 
 uint64_t wal_walk_whole(const struct wal_source *source, uint64_t segment)
 {
     buf_auto whole = {.max = RECORD_LEN_MAX};
 
-    return walk(source, segment * source->segment_size, &whole, NULL);
+    return walk(source, segment * source->segment_size, false, &whole, NULL);
 }
 
 uint64_t wal_walk_archived(const struct wal_source *source, uint64_t segment, bool whole, bool *ret_damaged)
@@ -509,7 +514,7 @@ uint64_t wal_walk_archived(const struct wal_source *source, uint64_t segment, bo
     buf_auto body = {.max = RECORD_LEN_MAX};
 
     *ret_damaged = false;
-    return walk(source, segment * source->segment_size, whole ? &body : NULL, ret_damaged);
+    return walk(source, segment * source->segment_size, false, whole ? &body : NULL, ret_damaged);
 }
 
 /* ---- every valid record, also behind damage ---- */

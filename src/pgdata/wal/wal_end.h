@@ -55,6 +55,8 @@ struct wal_source {
 uint64_t wal_walk(const struct wal_source *source, uint64_t segment);
 /* The same from the first record that begins in the page of `lsn`. */
 uint64_t wal_walk_from(const struct wal_source *source, uint64_t lsn);
+/* The same from the record that begins at `lsn`, if one does. */
+uint64_t wal_walk_at(const struct wal_source *source, uint64_t lsn);
 /* wal_walk() for a visitor that needs `whole`. */
 uint64_t wal_walk_whole(const struct wal_source *source, uint64_t segment);
 /* wal_walk() or wal_walk_whole() for an archive. Its segments are complete, so their records end only where a segment

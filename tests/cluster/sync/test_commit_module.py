@@ -77,10 +77,19 @@ def claims_about(major):
             is_of_type("*WalReceiverFunctions->walrcv_receive", "int (WalReceiverConn *, char **, int *)"),
             is_of_type("*WalReceiverFunctions->walrcv_startstreaming",
                        "bool (WalReceiverConn *, const WalRcvStreamOptions *)"),
+            is_of_type("*WalReceiverFunctions->walrcv_endstreaming", "void (WalReceiverConn *, TimeLineID *)"),
+            "offsetof(WalReceiverFunctionsType, walrcv_connect) == 0",
+            is_of_type("*WalReceiverFunctions->walrcv_connect",
+                       f"WalReceiverConn *(const char *, {'bool, ' * max(min(major - 14, 3), 1)}"
+                       "const char *, char **)"),
+            is_of_type("load_external_function",
+                       f"{'PGFunction ' if major < 13 else 'void *'}(const char *, const char *, bool, void **)"),
             same_field("struct stream_options", "WalRcvStreamOptions", "start_lsn", "startpoint"),
+            same_field("struct stream_options", "WalRcvStreamOptions", "timeline", "proto.physical.startpointTLI"),
             *(f"RECEIVER_FUNCTIONS_INDEX({major}) * sizeof(void *) + offsetof(struct receiver_functions, {ours})"
               f" == offsetof(WalReceiverFunctionsType, walrcv_{theirs})"
-              for ours, theirs in (("start", "startstreaming"), ("receive", "receive"), ("send", "send"))),
+              for ours, theirs in (("start", "startstreaming"), ("end", "endstreaming"), ("receive", "receive"),
+                                   ("send", "send"))),
             "SizeOfXLogShortPHD == WAL_PAGE_HEADER_MIN",
             "SizeOfXLogLongPHD == WAL_PAGE_HEADER_MAX", "XLOG_BLCKSZ % WAL_PAGE_MIN == 0"]
 
@@ -98,7 +107,8 @@ def test_declarations_match_the_real_headers(major, tmp_path):
                "replication/walreceiver replication/walsender_private storage/ipc storage/latch storage/pmsignal "
                "tcop/pquery tcop/tcopprot tcop/utility utils/guc utils/inval utils/memutils utils/pidfile "
                "utils/snapmgr utils/syscache utils/timestamp").split()
-    headers += ["executor/executor"] + ["postmaster/interrupt"] * (major >= 13)
+    headers += ["executor/executor", "access/timeline"] + ["postmaster/interrupt"] * (major >= 13)
+    headers += ["access/xlogrecovery"] * (major >= 15)
     shared = (SOURCES / "server_abi.h").read_text().split("struct Latch;")[1].split("#ifndef POSTGRES_H")[0]
     declared = {*re.findall(r"^(?!extern)[\w *]+[ *](\w+)\(", shared, re.M),
                 *re.findall(r"(\w+)[;,]", " ".join(re.findall(r"^extern [^(\n]*;", shared, re.M)))}

@@ -4,8 +4,8 @@
 
 struct pg;
 
-/* Sets pg_result.records, if the order asks for that. The result must have the comparison of the timelines, and
- * `history` is the text of the primary's history file. */
+/* Sets pg_result.records, if the order asks for that, and answers a WAL receiver whose overlap differs. The result must
+ * have the comparison of the timelines. `history` is the text of the primary's history file, and must outlast this. */
 void seq_compare_records(struct pg *pg, const char *history, void (*after)(struct pg *pg, int err));
 
 #endif

@@ -2,6 +2,7 @@
 
 import contextlib
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import psycopg2.errors
@@ -103,6 +104,28 @@ def test_a_long_call_is_ended_at_its_waiting_commit(make_cluster):
     restart.result()
     assert isinstance(call.exception(30), psycopg2.OperationalError)
     assert cluster.settle().sql("table t") == [(1,)]
+
+
+def test_a_switchover_strands_no_prepared_transaction(cluster):
+    configure(cluster, "-p", "max_prepared_transactions=10")
+    cluster.cli("restart", "--force", cluster.nodes[0].settings()["scope"])
+    primary = with_long_lease(cluster).settle()
+    primary.sql("create table orders (what text)")
+
+    def finish_in_two_phases(name):
+        """The gate shuts before the first phase."""
+        while not rows(shop[name], f"select pg_stat_clear_snapshot(); {AT_GATE}"):
+            rows(shop[name], "select pg_sleep(0.02)")
+        rows(shop[name], f"prepare transaction '{name}'")
+        time.sleep(0.2)  # the transaction manager asks its other resource
+        rows(shop[name], f"{name} prepared '{name}'")
+
+    shop = {name: session(primary, f"begin; insert into orders values ('{name}')") for name in ("commit", "rollback")}
+    with nothing_in_doubt(primary.connect, lambda statement: cluster.wait_primary().sql(statement)):
+        orders = ThreadPoolExecutor().map(finish_in_two_phases, shop)
+        new = cluster.switchover()
+    assert new.sql("table pg_prepared_xacts") == [] and new.sql("table orders") == [("commit",)]
+    assert len(list(orders)) == 2  # raises their errors
 
 
 @contextlib.contextmanager

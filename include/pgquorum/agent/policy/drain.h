@@ -27,7 +27,7 @@ enum drain_step {
 };
 
 struct drain_look {
-    unsigned open;      /* sessions in a transaction, apart from those at the gate */
+    unsigned open;      /* sessions in a transaction, apart from those at the gate; and newly prepared ones */
     unsigned waiting;   /* those of them whose commit waits for a standby */
     uint64_t confirmed; /* changes whenever a synchronous standby advances */
 };

@@ -20,9 +20,14 @@ enum { ANSWER_MS = 3000 };
     " WHERE application_name = '" MODULE_AT_GATE "' AND pid IN"               \
     "  (SELECT unnest(pg_blocking_pids(pid)) FROM pg_stat_get_activity(NULL) WHERE wait_event_type = 'Lock')"
 
+/* The second phase of a transaction that has just been prepared is about to follow. An older one has been abandoned. */
+#define JUST_PREPARED                                                                     \
+    "(SELECT count(*) FROM pg_prepared_xacts, pg_stat_get_activity(pg_backend_pid()) own" \
+    " WHERE prepared > own.backend_start - interval '1 s')"
+
 /* A session at the gate shows a name like ours. Without track_activities, only a transaction ID shows an open one. */
-#define LOOK_AND_END(which)                                                                                   \
-    "SELECT count(*), count(*) FILTER (WHERE waits),"                                                         \
+#define LOOK_AND_END(prepared, which)                                                                         \
+    "SELECT count(*) + " prepared ", count(*) FILTER (WHERE waits),"                                          \
     " (SELECT sum((flush_lsn - '0/0') + coalesce(replay_lsn - '0/0', 0))"                                     \
     "  FROM pg_stat_get_wal_senders() WHERE sync_priority > 0),"                                              \
     " count(pg_terminate_backend(pid)) FILTER (WHERE " which "), (" END_BLOCKERS_AT_GATE ")"                  \
@@ -38,10 +43,10 @@ enum { COL_OPEN,
 
 /* A CALL that commits in steps nearly always waits for a standby. The module lets each such commit finish first. */
 static const char *const queries[] = {
-    [DRAIN_LOOK] = LOOK_AND_END("false"),
-    [DRAIN_END_LONG] =
-        LOOK_AND_END("state_change < now() - interval '1 s' AND wait_event_type IS DISTINCT FROM 'Lock'"),
-    [DRAIN_END_ALL] = LOOK_AND_END("NOT waits"),
+    [DRAIN_LOOK] = LOOK_AND_END(JUST_PREPARED, "false"),
+    [DRAIN_END_LONG] = LOOK_AND_END(JUST_PREPARED, "state_change < now() - interval '1 s'"
+                                                   " AND wait_event_type IS DISTINCT FROM 'Lock'"),
+    [DRAIN_END_ALL] = LOOK_AND_END("0", "NOT waits"),
 };
 _Static_assert(DRAIN_SHORT_MS == 1000, "the query has this interval");
 

@@ -62,6 +62,11 @@ def test_one_wrong_row_fails_a_run(key):
     assert len(columns.failures({"lost": 0, key: 1})) == 1
 
 
+def test_more_than_a_megabyte_of_excess_fails_a_run():
+    assert not columns.failures({"lost": 0, "excess": 0.9}) and not columns.failures({"lost": 0, "excess": None})
+    assert len(columns.failures({"lost": 0, "excess": 1.1})) == 1
+
+
 def test_a_consumer_is_compared_with_the_table():
     received, present = [1, 2, 2, 5], [1, 2, 3, 4]
     assert deliveries.missing(received, present) == [3, 4]

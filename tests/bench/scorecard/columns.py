@@ -10,6 +10,7 @@ import statistics
 from typing import Callable, NamedTuple, Optional
 
 NEVER = "never"
+EXCESS_MEGABYTES = 1
 
 
 class Column(NamedTuple):
@@ -39,6 +40,7 @@ COLUMNS = (
     Column("cut", "Cut", 0, summary=max),
     Column("pause", "Pause s", 2, 0.3, digits=1),
     Column("announced", "Announced s", None),
+    Column("excess", "Excess MB", EXCESS_MEGABYTES, summary=max, digits=1),
     Column("job_alone", "Job alone s", 2, 0.3, digits=1),
     Column("slowest_route", "Slowest route s", 4, 0.3, digits=1),
     Column("hanging", "Hanging", 0, summary=max),
@@ -75,6 +77,8 @@ def failures(result):
         found.append(f"{result['lost']} acknowledged rows are lost")
     if result.get("one_disk") and not result["event"].startswith("witness/"):
         found.append(f"{result['one_disk']} commits were on one disk, with three database hosts")
+    if (result.get("excess") or 0) > EXCESS_MEGABYTES:
+        found.append(f"the confirming standby has received {result['excess']:.1f} MB more than it lacked")
     if result.get("missing"):
         found.append(f"the consumers lack {result['missing']} rows")
     if result.get("phantom"):

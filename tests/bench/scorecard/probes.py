@@ -2,10 +2,13 @@
 
 import contextlib
 import json
+import re
 import threading
 import time
 from datetime import datetime
 from pathlib import Path
+
+import psycopg2
 
 from lab.features.backups import backup_json
 from lab.features.findings import in_api
@@ -13,6 +16,10 @@ from scorecard import restorable
 
 # It follows each promotion until the consumers have logged in again. One that stays away has missing rows.
 OF_CONSUMERS = {"slot_consumer_missing"}
+
+HEADER_BYTES = 66  # of Ethernet, IP and TCP with timestamps
+REPAIR = re.compile("running pg_rewind|base backup")
+CONFIRMING = "select application_name from pg_stat_replication where sync_priority > 0 and state = 'streaming'"
 
 
 def findings(host, levels=("wrong", "risk")):
@@ -53,9 +60,41 @@ def if_lost(asked, host):
     return next(row.get("if_lost") or "" for row in rows if row["name"] == host.name)
 
 
+def received(host):
+    return json.loads(host.machine.ip("-j", "-s", "link", "show", "eth0"))[0]["stats64"]["rx"]
+
+
 def received_megabytes(hosts):
-    links = [json.loads(host.machine.ip("-j", "-s", "link", "show", "eth0"))[0] for host in hosts]
-    return sum(link["stats64"]["rx"]["bytes"] for link in links) / 2**20
+    return sum(received(host)["bytes"] for host in hosts) / 2**20
+
+
+def surplus(standby):
+    """All data that its host has received, less its WAL position. Only a difference of two has a meaning."""
+    position = standby.value("select (greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0')::bigint"
+                             " where pg_is_in_recovery()")
+    counters = received(standby)
+    return counters["bytes"] - HEADER_BYTES * counters["packets"] - position
+
+
+class Excess:
+    """What the standbys receive from now on, beyond the WAL that they lack."""
+
+    def __init__(self, standbys):
+        self.before = {}
+        for standby in standbys:
+            with contextlib.suppress(psycopg2.Error, IndexError):  # it is down, or still the primary
+                self.before[standby] = surplus(standby), self._repairs(standby)
+
+    @staticmethod
+    def _repairs(standby):
+        return len(REPAIR.findall(standby.whole_log()))
+
+    def megabytes(self, primary):
+        """Of the standby that confirms commits, or the best of several. None if that one was repaired."""
+        confirming = {name for name, in primary.sql(CONFIRMING)}
+        found = [max(0, surplus(standby) - before) for standby, (before, repairs) in self.before.items()
+                 if standby.name in confirming and self._repairs(standby) == repairs]
+        return min(found) / 2**20 if found else None
 
 
 def missing_in_archive(cluster, begin, end):

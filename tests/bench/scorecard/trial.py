@@ -52,7 +52,7 @@ class Trial:
         self.repair = None  # brings that one back
         self.began = None  # the fault, or else the planned work
         self.work_began = self.work_judged_until = None  # up to the fault, or else until the clients stop
-        self.steady = self.application = self.alarms = None
+        self.steady = self.application = self.alarms = self.excess = None
 
     def run(self):
         primary = self.prepare()
@@ -125,6 +125,7 @@ class Trial:
 
     def act(self, primary, slow):
         self.application.last_job = not (self.event.work and self.event.fault)
+        self.excess = probes.Excess(self.cluster.databases())
         self.began = self.work_began = time.monotonic()
         if self.event.work:
             self.work(primary, slow)
@@ -149,6 +150,7 @@ class Trial:
         said = probes.if_lost(primary, host)
         self.result.update(host=host.name, explained=said, announced=announced_pause(said))
         self.application.last_job = True
+        self.excess = probes.Excess(other for other in self.cluster.databases() if other is not host)
         self.began = self.work_judged_until = time.monotonic()
         self.repair = actions.FAULTS[self.event.fault](host)
         if self.repair:
@@ -174,6 +176,7 @@ class Trial:
         except Timeout:
             self.result["person"].append(f"no commit for {WRITES_LIMIT} s")
             return False
+        self.result["excess"] = self.excess.megabytes(wait_for(self.primary, "the primary", PRIMARY_LIMIT))
         within(HANG_LIMIT, lambda: not self.application.not_served_since(resumed))
         self.result["hanging"] = self.application.not_served_since(resumed)
         return True

@@ -43,6 +43,8 @@ target_sources(core PRIVATE
   site_forecast.c
   takeover_forecast.c
   wal_age.c
+  policy/held_replay.c
+  policy/survivor_wal.c
   policy/view.c
   policy/view_facts.c
   policy/wall_clock.c
@@ -238,12 +240,12 @@ add_library(agent STATIC
   postgres/conf/fallback.c
   postgres/ops/look.c
   postgres/ops/start.c
-  postgres/ops/segment_fill.c
   postgres/ops/stop.c
   postgres/ops/sync_copy.c
   postgres/ops/restart.c
   postgres/ops/promote.c
   postgres/ops/detach.c
+  postgres/ops/resume_replay.c
   postgres/ops/on_disk.c
   postgres/ops/initdb.c
   postgres/ops/own_log.c
@@ -306,7 +308,6 @@ add_library(agent STATIC
   postgres/archive/archive.c
   postgres/archive/archiver.c
   postgres/archive/backlog.c
-  postgres/wal/fill_pace.c
   postgres/wal/past_fork.c
   postgres/wal/segment_end.c
   postgres/wal/wal_retry.c

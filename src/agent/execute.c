@@ -76,18 +76,6 @@ static void agent_start_primary(struct agent *a, struct pg_order *order)
         log_info(a->cfg.log, "recovering in place, without an election: %s", why);
 }
 
-/* Only a planned switchover has the time to fill the WAL segment. A primary that must leave does so at once. */
-static void allow_segment_fill(const struct ha_view *v, const struct ha_plan *plan, struct pg_order *order)
-{
-    enum { FILL_MS = 12000 }; /* from the request, for whose outcome the API waits 20 seconds */
-    bool must_leave = v->local.unfit != 0 || v->pg->disk_full || v->asked.stop;
-
-    if (plan->request_id == 0 || v->request.kind != REQUEST_SWITCHOVER || must_leave)
-        return;
-    order->fill.deadline_ms = v->switchover.due_ms + FILL_MS;
-    memcpy(order->fill.successor, plan->successor, sizeof(order->fill.successor));
-}
-
 static void agent_stop_order(struct agent *a, const struct ha_view *v, const struct ha_plan *plan,
                              struct pg_order *order)
 {
@@ -97,7 +85,6 @@ static void agent_stop_order(struct agent *a, const struct ha_view *v, const str
     order->immediate = plan->role == HA_STOP_IMMEDIATE;
     order->checkpoint = plan->checkpoint;
     order->recover = plan->recover;
-    allow_segment_fill(v, plan, order);
     if (writable && a->dynconf.sync_mode != SYNC_OFF)
         order->kill_after_ms = a->dynconf.primary_stop_timeout_ms;
     if (agent_order(a, order) != 0)
@@ -294,6 +281,10 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         break;
     case HA_SALVAGE:
         salvage_order(v, &order);
+        agent_order(a, &order);
+        break;
+    case HA_RESUME_REPLAY:
+        order.kind = PG_ORDER_RESUME_REPLAY;
         agent_order(a, &order);
         break;
     case HA_EXIT:

@@ -172,6 +172,9 @@ static void gather_peer(const struct agent *a, const struct ha_view *v, const st
     p->asks_reinit = st->asks_reinit;
     p->needs_backup = st->needs_backup;
     p->task_bytes = st->task_bytes;
+    p->replay_paused = st->replay_paused;
+    p->replay_delayed = st->replay_delayed;
+    p->offers_wal = st->offers_wal;
     p->grants_reinit = strcmp(st->reinit_granted, v->name) == 0;
     p->data_known = st->data_known;
     p->data_empty = st->data_empty;

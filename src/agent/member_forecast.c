@@ -59,6 +59,20 @@ bool forecast_may_confirm(const struct forecast *f, const struct forecast_member
     return streams_to_confirm(m) && (m->candidate.away || !ha_view_two_sites(&f->view));
 }
 
+const struct forecast_member *forecast_only_delayed(const struct forecast *f, const struct ha_peer *successor)
+{
+    const struct forecast_member *delayed = NULL;
+
+    EACH_OF(f->members, f->members_nr, m) {
+        if (!f->view.sync.active || strcmp(m->shown.name, successor->name) == 0 || !streams_to_confirm(m))
+            continue;
+        if (!m->candidate.replay_delayed)
+            return NULL;
+        delayed = m;
+    }
+    return delayed;
+}
+
 /* Only strict mode waits for a second site. */
 unsigned forecast_confirming(const struct forecast *f, const struct forecast_member *without)
 {

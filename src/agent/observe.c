@@ -21,6 +21,7 @@
 #include "pgquorum/agent/policy/salvage.h"
 #include "pgquorum/agent/policy/stop_handover.h"
 #include "pgquorum/agent/policy/stop_senders.h"
+#include "pgquorum/agent/policy/survivor_wal.h"
 #include "pgquorum/agent/policy/switchover.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/policy/wal_speed.h"
@@ -234,6 +235,8 @@ void agent_observe(struct agent *a, struct ha_view *v)
     agent_observe_sync(a, v);
     repair_wait_advance(&m->repair, v, auto_reinit_needed(v));
     v->repair = m->repair;
+    survivor_wal_advance(&m->survivor, v);
+    v->survivor = m->survivor;
 
     v->yield = m->yield;
     stop_handover_advance(&m->handover, v, &(struct ha_event){.kind = EVENT_VIEW});

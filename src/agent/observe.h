@@ -25,6 +25,7 @@ struct agent_memory {
     struct hand_start hand_start;
     struct auto_reinit reinit;
     struct repair_wait repair;
+    struct survivor_wal survivor;
     struct yield yield;
     struct outcomes outcomes;
     uint64_t ready_ms, no_quorum_ms, busy_ms;

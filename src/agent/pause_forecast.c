@@ -24,14 +24,15 @@ static uint64_t receive_ms(const struct forecast_member *m, uint64_t lsn)
     return m->lag_s != 0 ? wal_receive_ms(&m->candidate, lsn) : 0;
 }
 
-/* A standby that connects receives its current segment again, and on a new timeline the segment of the fork. For one
- * that lacks nothing, that is the same segment twice. It matters only on a link that has once been too slow for the
- * WAL. */
-static uint64_t repetition_ms(const struct forecast *f, const struct ha_peer *standby, uint64_t fork_lsn)
+/* Without the present commit module, a standby that connects receives its current segment again, and on a new timeline
+ * the segment of the fork. For one that lacks nothing, that is the same segment twice. It matters only on a link that
+ * has once been too slow for the WAL. */
+static uint64_t repetition_ms(const struct forecast *f, const struct forecast_member *m, uint64_t fork_lsn)
 {
+    const struct ha_peer *standby = &m->candidate;
     uint64_t segment = f->view.pg->control.wal_segment_size;
 
-    if (segment == 0 || standby->receive_speed == 0)
+    if (segment == 0 || standby->receive_speed == 0 || (m->shown.status != NULL && m->shown.status->resumes_stream))
         return 0;
     return (fork_lsn % segment + MIN(standby->lsn, fork_lsn) % segment) * 1000 / standby->receive_speed;
 }
@@ -55,9 +56,11 @@ static uint64_t failover_ms(const struct forecast *f, const struct forecast_memb
     uint64_t confirmed_ms = UINT64_MAX;
 
     EACH_OF(f->members, f->members_nr, m) {
+        if (m->candidate.replay_delayed)
+            continue;
         if (m != winner && (confirms(f, m) || (winner->needs_standby_as_primary && forecast_may_confirm(f, m)))) {
             uint64_t connected_ms = MAX(promoted_ms, wal_replay_ms(&m->candidate));
-            uint64_t transfer_ms = receive_ms(m, fork_lsn) + repetition_ms(f, &m->candidate, fork_lsn);
+            uint64_t transfer_ms = receive_ms(m, fork_lsn) + repetition_ms(f, m, fork_lsn);
 
             confirmed_ms = MIN(confirmed_ms, connected_ms + transfer_ms);
         }

@@ -203,7 +203,7 @@ static bool may_archive_past(const struct member_status *s, const struct pg_hist
 
 /* Completes the first segment of our timeline, which an idle primary would not do, if the archive can have WAL beyond
  * the fork. A recovery would follow that WAL as long as the archive lacks our segment. Commits wait while the segment's
- * padding is sent, so the clients that have waited for the promotion go first. */
+ * padding is written, so the clients that have waited for the promotion go first. */
 static void agent_run_fork_segment(const struct agent *a, const struct ha_view *v)
 {
     const struct pg_history_line *fork = pg_last_fork(v->pg);

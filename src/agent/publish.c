@@ -99,6 +99,7 @@ static const char *task_name(unsigned order)
         [PG_ORDER_CHECK_WAL] = "reading the WAL",
         [PG_ORDER_LEND] = "handing the data directory to a restore or upgrade",
         [PG_ORDER_SALVAGE] = "salvaging commits that the primary lacks, if any",
+        [PG_ORDER_RESUME_REPLAY] = "resuming the WAL replay",
         [PG_ORDER_RECLAIM] = "taking over the data directory from a restore or upgrade",
     };
 
@@ -285,7 +286,9 @@ static bool agent_make_status(struct agent *a)
     s->streaming = pg->run == PG_RUN_UP && pg->recovery && pg->receiver_streaming;
     s->in_archive_recovery = pg->run == PG_RUN_UP && pg->recovery && pg->archive_recovery;
     s->replay_paused = pg->run == PG_RUN_UP && pg->recovery && pg->replay_paused;
-    s->replay_delayed = pg->run == PG_RUN_UP && pg->recovery && pg->replay_delayed;
+    s->replay_delayed = s->role != ROLE_PRIMARY && pg->replay_delayed; /* also while it restarts */
+    s->replay_resumed_us = v->last.replay_resumed_us;
+    s->offers_wal = survivor_wal_is_offered(v);
     s->server_version = pg->server_version;
     s->postmaster_start_us = pg->run == PG_RUN_UP ? pg->postmaster_start_us : 0;
     s->pause = pause_lasts_here(v);
@@ -298,6 +301,7 @@ static bool agent_make_status(struct agent *a)
     s->commits_checked = s->role == ROLE_PRIMARY && pg->commits_checked;
     s->holds_all = pg->holds_all;
     s->holds_consumers = pg->holds_consumers;
+    s->resumes_stream = pg->resumes_stream;
     s->unlogged = pg->unlogged;
     s->still_open = pg->order == PG_ORDER_STOP && pg_is_open(pg) && !pg->shut_out;
     text_replace(&s->applications, pg->applications != NULL ? strdup(pg->applications) : NULL);

@@ -298,6 +298,9 @@ static const struct field fields[] = {
     FIELD(refused_setting, FIELD_UTF8),
     URGENT(holds_consumers, FIELD_BOOL),
     URGENT(unlogged, FIELD_U32),
+    FIELD(resumes_stream, FIELD_BOOL),
+    FIELD(replay_resumed_us, FIELD_U64),
+    URGENT(offers_wal, FIELD_BOOL),
     {.kind = FIELD_END},
 };
 

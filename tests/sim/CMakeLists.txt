@@ -24,6 +24,7 @@ add_library(sim STATIC
   sim_procedure.c
   sim_reboot.c
   sim_restore.c
+  sim_resume.c
   sim_revert.c
   sim_records.c
   sim_upgrade.c

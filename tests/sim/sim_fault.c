@@ -228,8 +228,10 @@ static void apart(struct sim *s, const struct sim_item *item, unsigned half, uns
 {
     for (unsigned i = 0; i < s->nodes_nr; i++) {
         for (unsigned k = 0; k < i; k++) {
-            if (i != bridge && k != bridge && (half >> i & 1) != (half >> k & 1))
-                cut_both(s, item, i, k);
+            if (i == bridge || k == bridge || (half >> i & 1) == (half >> k & 1))
+                continue;
+            cut_both(s, item, i, k);
+            sim_check_trouble(s, &s->nodes[i], &s->nodes[k], item->ms > 0 ? item->ms : UINT32_MAX);
         }
     }
 }

@@ -353,6 +353,7 @@ static const char *order_name(enum pg_order_kind kind)
         [PG_ORDER_LEND] = "lend",
         [PG_ORDER_RECLAIM] = "reclaim",
         [PG_ORDER_SALVAGE] = "salvage",
+        [PG_ORDER_RESUME_REPLAY] = "resume replay",
     };
 
     return (size_t)kind < sizeof(names) / sizeof(names[0]) && names[kind] != NULL ? names[kind] : "an order";

@@ -42,16 +42,23 @@ static uint64_t replay_bytes_per_ms(const struct sim_pg *pg)
     return (pace_of(pg)->slow_replays >> pg->node->index & 1) != 0 ? pace_of(pg)->replay_kb_s : 0;
 }
 
+/* A promotion ends a pause, and ignores a delay. */
+static bool is_held(const struct sim_pg *pg)
+{
+    return (pg->replay_paused || pg->replay_delayed) && pg->promote_due_ms == UINT64_MAX;
+}
+
 bool sim_pace_replays(const struct sim_pg *pg)
 {
-    return replay_bytes_per_ms(pg) != 0 && pg->recovery && pg->data.replay_lsn < pg_readable(pg, pg->data.flush_lsn);
+    return (replay_bytes_per_ms(pg) != 0 || is_held(pg)) && pg->recovery &&
+           pg->data.replay_lsn < pg_readable(pg, pg->data.flush_lsn);
 }
 
 void sim_pace_replay(struct sim_pg *pg)
 {
     uint64_t lsn = pg_readable(pg, pg->data.flush_lsn);
 
-    if (pg_storage_hangs(pg) || pg_on(pg, SIM_PG_REPLAY_STALLS))
+    if (pg_storage_hangs(pg) || pg_on(pg, SIM_PG_REPLAY_STALLS) || is_held(pg))
         return;
     if (sim_pace_replays(pg)) {
         uint64_t records = MIN(pg_now(pg) - pg->replayed_ms, STEP_MAX_MS) * replay_bytes_per_ms(pg) / SIM_PG_RECORD;
@@ -68,6 +75,8 @@ uint64_t sim_pace_replay_ms(const struct sim_pg *pg, uint64_t lsn)
 {
     uint64_t rate = replay_bytes_per_ms(pg);
 
+    if (is_held(pg))
+        return STEP_MAX_MS;
     return rate != 0 && lsn > pg->data.replay_lsn ? (lsn - pg->data.replay_lsn) / rate : 0;
 }
 

@@ -462,7 +462,7 @@ static void server_gone(struct sim_pg *pg)
     pg->server = SIM_SERVER_NONE;
     pg->open = false;
     pg->doomed = false;
-    pg->streaming = false;
+    pg->streaming = pg->replay_paused = false;
     pg->crash_restart = false;
     pg->server_due_ms = pg->promote_due_ms = pg->receiver_due_ms = UINT64_MAX;
     pg->checkpoint_due_ms = UINT64_MAX;

@@ -227,6 +227,8 @@ struct sim_pg {
     /* faults */
     bool hung_storage;
     bool wal_vanishes;   /* its receiver connects and replies, but gets nothing, as when large packets are lost */
+    bool replay_paused;  /* pg_wal_replay_pause(), until a restart or promotion */
+    bool replay_delayed; /* recovery_min_apply_delay is longer than the run */
     uint64_t link_rate;  /* bytes a second that its receiver gets, in place of the setup's; 0: no fault */
     uint64_t until_ms[SIM_PG_FAULTS];
     bool armed[SIM_PG_FAULTS];

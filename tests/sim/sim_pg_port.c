@@ -177,6 +177,8 @@ static void fill(struct sim_pg *pg)
     f->replayed_lsn = pg->recovery ? d->replay_lsn : 0;
     f->received_lsn = !pg->recovery ? 0 : pg->received_once ? d->flush_lsn : pg->local_end_lsn;
     f->receiver_streaming = pg->recovery && (pg->streaming || pg->streams_rest);
+    f->replay_paused = pg->recovery && pg->replay_paused;
+    f->replay_delayed = pg->recovery && pg->replay_delayed;
     if (pg->streaming) {
         snprintf(f->receiver_host, sizeof(f->receiver_host), "127.0.0.1");
         f->receiver_port = 5432 + (int)pg->from;
@@ -1116,6 +1118,7 @@ static void step_divergence(struct sim_pg *pg)
         pg->result.wal_awaited = false;
         pg->result.replay_pending = true;
     }
+    pg->result.delayed = pg->facts.run == PG_RUN_UP && pg->replay_delayed;
     pg->result.timeline = theirs;
     pg->result.own_timeline = local.timeline;
     pg->result.own_timeline_shared =
@@ -1292,6 +1295,10 @@ static void order_step(struct sim_pg *pg)
     case PG_ORDER_DETACH:
         step_detach(pg);
         break;
+    case PG_ORDER_RESUME_REPLAY:
+        pg->facts.replay_paused = pg->replay_paused = false;
+        order_done(pg);
+        break;
     case PG_ORDER_LEND:
         step_lend(pg);
         break;
@@ -1420,6 +1427,8 @@ static int port_order(void *ctx, const struct pg_order *order)
 
     if (pg->facts.order != PG_ORDER_NONE)
         return ERR_BUSY;
+    if (pg->replay_delayed && (order->kind == PG_ORDER_RESUME_REPLAY || order->kind == PG_ORDER_CLONE))
+        sim_fail(pg->node->sim, "L60: %s hurries or replaces its delayed standby", pg->node->name);
     pg->order = *order;
     pg->phase = 0;
     pg->drain.begun = false;

@@ -5,6 +5,7 @@
 #include "sim_command.h"
 #include "sim_forecast.h"
 #include "sim_members.h"
+#include "sim_resume.h"
 #include "sim_sites.h"
 #include "sim_stuck.h"
 
@@ -344,6 +345,18 @@ static void end_packet_loss(struct sim *s)
     }
 }
 
+/* L60, where the cluster is whole. It is so again afterwards. */
+static void check_resume(struct sim *s, uint64_t bound_ms)
+{
+    char words[400];
+
+    if (s->setup.resume_story == RESUME_NO_STORY || !sim_until(s, SETTLED_MS, settled) || !whole(s) ||
+        !sim_resume_check(s, bound_ms) || s->failure[0] != 0 || with_operator(s, REJOIN_MS, whole))
+        return;
+    sim_describe(s, words, sizeof(words));
+    sim_fail(s, "L2: not everybody has its place %d ms after commits had resumed: %s", REJOIN_MS, words);
+}
+
 /* L1, L3, L4, L6, L8: what is left serves within T_rec; L2, L7: everybody streams, also whose disk was full;
  * L4, L5: and it stays calm. */
 static void check_liveness(struct sim *s)
@@ -365,6 +378,10 @@ static void check_liveness(struct sim *s)
         sim_fail(s, "L2: not everybody has its place %d ms after all faults had ended: %s", REJOIN_MS, words);
         return;
     }
+    if (!sim_must_hand_over(s))
+        check_resume(s, bound_ms);
+    if (s->failure[0] != 0)
+        return;
     if (sim_must_hand_over(s)) /* it keeps a vote, so the setup's minority may be none */
         s->setup.end = SIM_END_HEAL;
     break_for_ever(s);

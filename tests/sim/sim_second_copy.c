@@ -17,6 +17,12 @@ static bool is_counted(const struct sim_node *n, const struct sim_node *primary,
     return n != primary && n->sim->second_copy.was_in_set[n->index] && !in_standby_site && !is_keeper;
 }
 
+/* Also until its agent has seen the end of the delay. */
+static bool is_delayed(const struct sim_node *n)
+{
+    return n->pg.replay_delayed || n->pg.facts.replay_delayed;
+}
+
 /* By what this member knows, if `primary` leads. */
 static bool rule_applies(const struct sim_node *knower, const struct sim_node *primary)
 {
@@ -42,7 +48,7 @@ void sim_second_copy_step(struct sim *s)
     for (const struct sim_node *n = s->nodes; state->index != judge->index && n < s->nodes + s->nodes_nr; n++) {
         const struct state_member *record = state_find_member(state, n->name);
 
-        if (record == NULL || record->role == MEMBER_WITNESS || n->config.tags.nosync)
+        if (record == NULL || record->role == MEMBER_WITNESS || n->config.tags.nosync || is_delayed(n))
             judge->was_in_set[n->index] = false;
         else if (state->safe_defaults && state_sync_has(state, n->name) && holder->pg.open)
             judge->was_in_set[n->index] = true;

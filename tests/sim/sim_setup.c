@@ -1,5 +1,7 @@
 #include "sim_setup.h"
 
+#include "sim_resume.h"
+
 #include <inttypes.h>
 #include <stddef.h>
 #include <stdlib.h>
@@ -209,6 +211,8 @@ void sim_setup_draw(struct sim_setup *setup, uint64_t seed)
     }
     if (sim_seed_has_bursts(seed))
         setup->link_kb_s = PICK(&state, 1000, 4000, 12000);
+    if (seed > 32)
+        setup->resume_story = PICK(&state, RESUME_OUTRUN, RESUME_PAUSED, RESUME_DELAYED, RESUME_AHEAD);
 }
 
 void sim_setup_draw_hosts(struct sim_setup *setup)
@@ -263,6 +267,7 @@ static const struct {
     {"restore_ms", FORM_NUMBER, offsetof(struct sim_setup, pace.restore_ms)},
     {"archive_ms", FORM_NUMBER, offsetof(struct sim_setup, archive_ms)},
     {"record_ms", FORM_NUMBER, offsetof(struct sim_setup, record_ms)},
+    {"resume_story", FORM_NUMBER, offsetof(struct sim_setup, resume_story)},
     {"judge_second_copy", FORM_BOOL, offsetof(struct sim_setup, judge_second_copy)},
     {"judge_resume_s", FORM_NUMBER, offsetof(struct sim_setup, judge_resume_s)},
     {"nofailover", FORM_NUMBER, offsetof(struct sim_setup, nofailover)},

@@ -80,6 +80,7 @@ struct sim_setup {
     struct sim_pace pace;
     unsigned archive_ms; /* longest time to archive a segment; 0: there is no archive */
     unsigned record_ms;  /* longest time to write and sync a record in the data directory */
+    unsigned resume_story; /* enum resume_story, after the faults have ended */
     /* Judges that ask more than the product keeps. No seed draws them. */
     bool judge_second_copy;  /* L20: only a fault excuses a commit on one disk */
     unsigned judge_resume_s; /* L28: a commit is acknowledged so soon after the loss of a host; 0: not judged */

@@ -47,6 +47,7 @@
     X(LOST_UNPROVEN, "no primary followed, because a standby had restarted and all were far behind")           \
     X(SEGMENT_RESTORED, "a standby took a segment from the archive")                                           \
     X(RECORD_LOST, "an agent ended while it wrote a record in the data directory")                             \
+    X(COMMITS_RESUMED, "commits resumed although all standbys were hindered alike")                            \
     X(FROZEN_PAST_LEASE, "a host was frozen for longer than its lease")
 
 enum sim_situation {

@@ -72,6 +72,9 @@ unsigned forecast_failures_tolerated(const struct forecast *f);
 bool forecast_may_confirm(const struct forecast *f, const struct forecast_member *m);
 /* How many standbys besides `without`, which may be NULL, keep the commits of a primary that needs one from waiting. */
 unsigned forecast_confirming(const struct forecast *f, const struct forecast_member *without);
+/* A standby with recovery_min_apply_delay, if only such standbys could confirm this successor's commits; else NULL.
+ * They connect to a new primary only after their delay. */
+const struct forecast_member *forecast_only_delayed(const struct forecast *f, const struct ha_peer *successor);
 /* Whether the lock holder runs as a writable primary or as the standby leader. */
 bool forecast_leader_ready(const struct forecast *f);
 /* Whether writes would go on, or resume automatically, if any one member stopped now. The text says why not. It leaves

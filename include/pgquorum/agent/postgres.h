@@ -298,6 +298,7 @@ struct pg_facts {
      * start. */
     bool holds_all;
     bool holds_consumers; /* ... and also consumers that poll with SQL, and a subscription's report to its publisher */
+    bool resumes_stream;  /* its WAL receiver fetches only what the standby lacks (module/resume_stream.h) */
     uint64_t reload_us; /* pg_conf_load_time() in the last status; 0 none */
     bool pending_restart;
     char *pending_restart_reason; /* JSON object text or NULL; owned by the port */
@@ -420,6 +421,7 @@ struct pg_upstream {
     char ports[ADDR_LEN]; /* ... and theirs, if it is not the same one for all; else "" */
     bool remote; /* the primary or archive that a standby cluster follows: its own slot and settings count */
     bool anonymous; /* the WAL receiver does not use this member's name, and so confirms no commit (fork_gate.h) */
+    bool no_slot;   /* that server may have no replication slot for this member */
     unsigned major; /* of the member's PostgreSQL, 0 unknown */
 };
 
@@ -454,6 +456,7 @@ enum pg_order_kind {
                                   TWIN if the upstream has replaced WAL that was replayed */
     PG_ORDER_SALVAGE,          /* keep a copy of the data if a commit of `timeline` ends after `lsn`, up to `lsn_end`;
                                   finding: MORE if it has made one */
+    PG_ORDER_RESUME_REPLAY,    /* ERR_REFUSED where that would promote the standby, or shut it down */
 };
 static inline bool pg_found_diverged(enum pg_finding finding)
 {
@@ -484,10 +487,6 @@ struct pg_order {
     struct pg_upstream upstream;
     bool immediate;   /* STOP */
     bool checkpoint;  /* STOP: CHECKPOINT first */
-    struct {
-        uint64_t deadline_ms; /* 0: no fill */
-        char successor[NAME_LEN];
-    } fill;           /* STOP with `checkpoint`: then fill the WAL segment (segment_fill.h) */
     bool recover;     /* STOP: crash recovery in single-user mode, if the server has not shut down cleanly */
     bool shut_out;    /* both starts, PROMOTE: no client gets in before admit_clients(); it fails if it cannot ensure that */
     bool local_wal;   /* START_STANDBY: the start needs only pg_wal, and must not wait for restore_command */

@@ -317,6 +317,9 @@ struct member_status {
     bool in_archive_recovery;
     char streaming_error[REASON_LEN];     /* as in struct pg_facts */
     bool replay_paused, replay_delayed;   /* likewise */
+    uint64_t replay_resumed_us;           /* when its agent last resumed a paused replay (held_replay.c); 0 never */
+    bool resumes_stream;                  /* as in struct pg_facts */
+    bool offers_wal;                      /* survivor_wal_is_offered() */
     uint64_t receive_speed, replay_speed; /* in bytes a second; 0 unknown (wal_speed.h) */
     /* Who refuses its replication or rewind login, and why. */
     char login_member[NAME_LEN], login_error[NAME_LEN * 2];

@@ -24,7 +24,7 @@ enum {
 static const char *const accepted[] = {
     "asynchronous", "local_commits", "own_synchronous_names", "slow_failover", "slot_wal_unlimited",
     "too_few_voters", "even_voters", "no_standby", "watchdog_nowayout", "no_spare_voter", "catching_up",
-    "pgbouncer_rule_inexact", "commits_on_one_disk", NULL};
+    "pgbouncer_rule_inexact", "commits_on_one_disk", "delay_leaves_one_disk", NULL};
 /* Risks that are as urgent as a failover. */
 static const char *const urgent[] = {"session_switchover", "damage_healed", NULL};
 /* Risks that are a part of planned work, until somebody forgets to finish it. */

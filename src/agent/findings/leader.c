@@ -168,6 +168,16 @@ static bool is_standby(const struct forecast_member *m)
            !(judge_present(m) && m->shown.status->state == PG_CREATING_REPLICA);
 }
 
+static void judge_delayed_standby(struct judgement *j, const struct forecast *f)
+{
+    struct ha_peer next;
+    const struct forecast_member *delayed = forecast_successor(f, &next) ? forecast_only_delayed(f, &next) : NULL;
+
+    if (delayed != NULL)
+        FINDING_ADD(j, delay_leaves_one_disk, delayed->shown.name,
+                    f->view.dynconf->sync_strict ? "wait for the delay" : "go to one disk", delayed->shown.name);
+}
+
 void judge_successors(struct judgement *j, const struct judge_input *in)
 {
     const struct ha_view *v = &in->forecast->view;
@@ -204,6 +214,7 @@ void judge_successors(struct judgement *j, const struct judge_input *in)
         if (is_standby(m) && obstacle != OBSTACLE_NONE && (successors == 0 || !(intended || named)))
             FINDING_ADD(j, not_eligible, m->shown.name, m->shown.name, text)->grace_ms = grace_ms;
     }
+    judge_delayed_standby(j, in->forecast);
 }
 
 /* What the primary's commits really wait for. The synchronous set in Raft does not tell, since it can list fewer. */

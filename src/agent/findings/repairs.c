@@ -80,6 +80,8 @@ void judge_repairs(struct judgement *j, const struct judge_input *in, const stru
 
     if (clock_recent(reinit_us, repair_shown_us, in->forecast->view.wall_us))
         FINDING_ADD(j, auto_reinit, m->shown.name, m->shown.name);
+    if (clock_recent(m->shown.status->replay_resumed_us, repair_shown_us, in->forecast->view.wall_us))
+        FINDING_ADD(j, replay_resumed, m->shown.name, m->shown.name);
     judge_wal_damage(j, in, m);
     if (strcmp(m->shown.status->reason_code, reason_name(REASON_ahead_of_primary)) == 0)
         FINDING_ADD(j, ahead_of_primary, m->shown.name, m->shown.name, m->shown.name);

@@ -17,6 +17,7 @@ enum {
     INTACT_MS = 300000,  /* ... and of one that fails to start although its WAL was readable */
     CONFIRM_MS = 20000,  /* missing WAL is confirmed after so long without progress, ... */
     ARCHIVE_MS = 110000, /* ... or so long with a restore_command, since the archive may be down */
+    LESS_WAL_MS = 35000, /* for a standby with less WAL to confirm its lack, at its next comparison */
 };
 _Static_assert(MEMBERS_MAX <= 64, "`tried` has a bit for each");
 
@@ -117,6 +118,7 @@ static void compared(struct auto_reinit *r, const struct ha_view *v, const struc
         r->replayed_lsn = v->pg->replayed_lsn;
         r->lsn_ms = e->now_ms;
     } else if (e->now_ms >= r->lsn_ms + (v->pg->archive_recovery ? ARCHIVE_MS : CONFIRM_MS)) {
+        r->confirmed_ms = r->lack == LACK_CONFIRMED ? r->confirmed_ms : e->now_ms;
         r->lack = LACK_CONFIRMED;
     }
 }
@@ -182,12 +184,28 @@ struct reinit_record auto_reinit_counted(const struct ha_view *v)
     return record;
 }
 
+static bool has_less_wal(const struct ha_view *v, const struct ha_peer *p)
+{
+    return p->in_sync && p->fresh && p->running && !p->primary && p->lsn < v->reinit.lsn;
+}
+
+/* L60. A primary whose commits need a standby keeps the last ones in the synchronous set, even if they can never stream
+ * again. The one with less WAL is repaired first, so that the other one's copy stays meanwhile. */
+static bool is_stranded_in_set(const struct ha_view *v)
+{
+    bool gives_way = v->now_ms < v->reinit.confirmed_ms + LESS_WAL_MS &&
+                     ANY_OF(v->peers, v->peers_nr, p, has_less_wal(v, p));
+
+    return v->sync.needs_standby && wal_unobtainable(v) && !gives_way;
+}
+
 /* Whether this member asks the primary for a base backup. An election may rely on a member of the synchronous set, so
- * such a member keeps its data for as long as that is usable (S17). */
+ * such a member keeps its data for as long as that is usable, and the primary can release it (S17). */
 bool auto_reinit_asks(const struct ha_view *v)
 {
     return allowed(v) && auto_reinit_needed(v) && !ha_clone_backs_off(v) && !clone_needs_operator(v) &&
-           (rewind_impossible(v) || primary_lost_wal(v) || !(v->sync.active && v->sync.member));
+           (rewind_impossible(v) || primary_lost_wal(v) || !(v->sync.active && v->sync.member) ||
+            is_stranded_in_set(v));
 }
 
 static const char *reinit_cause(const struct ha_view *v)

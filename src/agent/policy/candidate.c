@@ -104,6 +104,7 @@ void candidate_self(const struct ha_view *v, struct ha_peer *ret)
         .timeline = pg->timeline,
         .led_timeline = v->local.led_timeline,
         .lsn = pg->recovery ? decide_own_lsn(pg) : pg->flush_lsn,
+        .replay_delayed = pg->replay_delayed,
         .received_lsn = pg->received_lsn,
         .replayed_lsn = pg->replayed_lsn,
         .receive_speed = v->speed.receive.bytes_per_s,

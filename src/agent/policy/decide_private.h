@@ -30,6 +30,11 @@ bool decide_failover_ordered(const struct ha_view *v);
 /* 0, not known, is no other one. */
 bool decide_other_timeline(uint32_t a, uint32_t b);
 
+/* ---- eligibility.c ---- */
+
+/* The text of OBSTACLE_FAILSAFE, with the command that overrides it. */
+void eligibility_describe_failsafe(const struct ha_view *v, const char *name, char ret[REASON_LEN]);
+
 /* ---- own_wal.c. True: the WAL is being read, or is damaged and the lock is released; the plan is complete. ---- */
 
 /* This standby has won the election, and is about to take the lock. */
@@ -111,6 +116,11 @@ bool decide_release_loses_handover(const struct ha_view *v);
 
 /* True: a rewind or base backup waits for another standby, and the plan is complete. */
 bool decide_repair_wait(const struct ha_view *v, struct ha_plan *plan);
+
+/* ---- held_replay.c ---- */
+
+/* True: this running standby resumes its paused replay, and the plan is complete. */
+bool decide_held_replay(const struct ha_view *v, struct ha_plan *plan);
 
 /* ---- replace_gate.c ---- */
 

@@ -592,6 +592,14 @@ const char *obstacle_text(enum obstacle obstacle)
     return rule_of(obstacle)->text;
 }
 
+void eligibility_describe_failsafe(const struct ha_view *v, const char *name, char ret[REASON_LEN])
+{
+    snprintf(ret, REASON_LEN,
+             "it is newer than the failsafe record: if none has more WAL and no primary "
+             "runs, use `pgquorum failover --candidate %s --unfenced %s`",
+             name, v->lock.holder);
+}
+
 enum obstacle eligibility_describe(const struct ha_view *v, const struct ha_peer *candidate,
                                    enum lead_purpose purpose, char ret_text[REASON_LEN])
 {
@@ -639,10 +647,7 @@ enum obstacle eligibility_describe(const struct ha_view *v, const struct ha_peer
                  unheard_member(v, candidate));
         break;
     case OBSTACLE_FAILSAFE:
-        snprintf(ret_text, REASON_LEN,
-                 "it is newer than the failsafe record: if none has more WAL and no primary "
-                 "runs, use `pgquorum failover --candidate %s --unfenced %s`",
-                 candidate->name, v->lock.holder);
+        eligibility_describe_failsafe(v, candidate->name, ret_text);
         break;
     default:
         snprintf(ret_text, REASON_LEN, "%s", rule_of(obstacle)->text);

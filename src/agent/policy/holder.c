@@ -320,7 +320,7 @@ static void holder_standby(const struct ha_view *v, struct ha_plan *plan)
         say(plan, REASON_reserving_timeline);
         return;
     }
-    if (decide_wal_before_promotion(v, plan))
+    if (decide_wal_before_promotion(v, plan) || decide_survivor_wal(v, plan))
         return;
     if (!v->sync.ready) {
         plan->also |= HA_PREPARE | HA_HURRY;

@@ -77,6 +77,8 @@ static void succeeded(struct outcomes *o, const struct ha_view *v, const struct 
     } else if (e->operation == PG_ORDER_CLONE) {
         o->clone_failed_ms = o->clone_failures = 0;
         o->start_failed_ms = 0; /* that was about other data */
+    } else if (e->operation == PG_ORDER_RESUME_REPLAY) {
+        o->replay_resumed_us = v->wall_us;
     } else if (e->operation == PG_ORDER_LOOK) {
         o->inspected_ms = e->now_ms;
     } else if (e->operation == PG_ORDER_CHECK_DIVERGENCE && e->result->finding == PG_FOUND_NOTHING &&
@@ -120,6 +122,8 @@ static void failed(struct outcomes *o, const struct ha_view *v, const struct ha_
             *at = ' ';
     } else if (e->operation == PG_ORDER_DETACH) {
         o->detach_failed_ms = e->now_ms;
+    } else if (e->operation == PG_ORDER_RESUME_REPLAY) {
+        o->resume_failed_ms = e->now_ms;
     } else if (e->operation == PG_ORDER_CHECK_WAL) {
         o->check_wal_failed_ms = e->now_ms;
     } else if (e->operation == PG_ORDER_RESTART) {

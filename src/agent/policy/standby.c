@@ -79,6 +79,8 @@ void decide_standby_running(const struct ha_view *v, struct ha_plan *plan)
         plan->role = HA_FOLLOW;
     if (v->now_ms - v->rejoin.streaming_ms >= NOT_STREAMING_MS && decide_detach_late(v, plan))
         return;
+    if (decide_held_replay(v, plan))
+        return;
     if ((v->rejoin.phase == REJOIN_UNVERIFIED || v->now_ms - v->rejoin.streaming_ms >= NOT_STREAMING_MS) &&
         rejoin_may_compare(v, from)) {
         follow_peer(plan, HA_CHECK_DIVERGENCE, from);

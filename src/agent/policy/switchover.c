@@ -175,7 +175,6 @@ void decide_switchover(const struct ha_view *v, struct ha_plan *plan)
         return;
     plan->role = HA_STOP;
     plan->checkpoint = true;
-    memcpy(plan->successor, to->name, sizeof(plan->successor));
     plan->also |= HA_HURRY;
     say(plan, REASON_demoting, action, to->name);
 }

@@ -47,12 +47,18 @@ static void reclaim(const struct ha_view *v, struct ha_plan *plan, uint32_t time
 
 static void as_heir(const struct ha_view *v, struct ha_plan *plan)
 {
+    char text[REASON_LEN];
+
     if (!has_new_data(v)) {
         reclaim(v, plan, v->transition.floor);
     } else if (v->lock.phase != LOCK_FREE) {
         say(plan, REASON_restore_awaits_lock, v->lock.holder);
+    } else if (v->raft.barred) { /* it has lost its Raft directory since the switch */
+        eligibility_describe_failsafe(v, v->name, text);
+        say(plan, REASON_not_in_failsafe_record, text);
     } else {
         plan->also |= HA_TAKE_LOCK;
+        plan->request_id = decide_failover_ordered(v) ? v->request.id : 0;
         plan->lsn = v->pg->control.checkpoint_lsn;
         plan->timeline = ha_view_timeline(v);
         say(plan, REASON_restore_acquiring);

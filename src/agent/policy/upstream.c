@@ -55,6 +55,8 @@ bool ha_must_detach(const struct ha_view *v)
         return false;
     if (!v->sync.active) /* the user's own synchronous_standby_names may name any standby */
         return v->pg->sync_names_set;
+    if (v->sync.needs_standby && v->sync.counts) /* the winner may take its WAL (survivor_wal.h) */
+        return true;
     /* Also without votes: a candidate that yields passes its position on as the end of all acknowledged commits. */
     return v->sync.member && !v->config.nofailover;
 }

@@ -75,6 +75,11 @@ bool ha_peer_outdated(const struct ha_view *v, const struct ha_peer *p)
     return p->restoring || transition_discards(&v->transition, p->timeline);
 }
 
+bool ha_peer_never_led(const struct ha_view *v, const struct ha_peer *p)
+{
+    return p->sync_primary && p->led_timeline < ha_view_timeline(v);
+}
+
 bool ha_view_caught_up(const struct ha_view *v)
 {
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
@@ -175,8 +180,9 @@ uint64_t ha_look_ms(const struct pg_facts *facts, uint64_t loop_wait_ms)
 {
     enum { NOT_STREAMING_LOOK_MS = 1000 }; /* when it streams again, the others are to hear of it */
     uint64_t ms = slots_look_ms(facts, loop_wait_ms);
-    bool waits = facts->recovery && !facts->receiver_streaming && !facts->archive_recovery;
-    /* Commits wait for a standby that is not connected only while they see its replay advance (expected.h). */
+    /* Commits wait for a standby that is not connected only while they see its replay advance, also from the archive
+     * (expected.h). */
+    bool waits = facts->recovery && !facts->receiver_streaming;
     bool replays = facts->recovery && facts->replayed_lsn < facts->received_lsn;
 
     return (waits || replays) && ms > NOT_STREAMING_LOOK_MS ? NOT_STREAMING_LOOK_MS : ms;

@@ -112,7 +112,7 @@ static struct yield_earlier present_set(const struct ha_view *v)
                                 .server = v->pg->open_server};
 
     for (unsigned i = 0; i < v->peers_nr && v->sync.active; i++) {
-        if (v->peers[i].in_sync)
+        if (v->peers[i].in_sync && !ha_peer_never_led(v, &v->peers[i]))
             set.ids[set.nr++] = v->peers[i].id;
     }
     return set;
@@ -172,7 +172,8 @@ static void observe(struct ha_view *v)
     a->promoting = a->promoting || pg->order == PG_ORDER_PROMOTE;
     if (pg->progress_ms > a->progress_ms)
         a->progress_ms = pg->progress_ms;
-    if (!v->lease.valid || pg->replayed_lsn != a->replayed_lsn) /* a wait for the lease is no stall */
+    /* A wait for the lease is no stall, and a fetch of WAL ends by itself if it stalls. */
+    if (!v->lease.valid || pg->replayed_lsn != a->replayed_lsn || v->survivor.phase == SURVIVOR_FETCHING)
         a->progress_ms = v->now_ms;
     a->replayed_lsn = pg->replayed_lsn;
     /* Without a received position, pg_wal may hold more than was replayed. */

@@ -189,7 +189,7 @@ static void port_want_upstream(void *ctx, const struct pg_upstream *upstream)
     if (pg->upstream_known && strcmp(pg->upstream.name, upstream->name) == 0 &&
         strcmp(pg->upstream.host, upstream->host) == 0 && pg->upstream.port == upstream->port &&
         strcmp(pg->upstream.ports, upstream->ports) == 0 && pg->upstream.remote == upstream->remote &&
-        pg->upstream.anonymous == upstream->anonymous)
+        pg->upstream.anonymous == upstream->anonymous && pg->upstream.no_slot == upstream->no_slot)
         return;
     pg->upstream = *upstream;
     pg->upstream_known = true;
@@ -323,7 +323,7 @@ static void each_timer(struct pg *pg, void (*apply)(struct pg *pg, uv_timer_t *t
         &pg->op.timer, &pg->op.deadline, &pg->monitor.timer, &pg->settings.timer, &pg->process.again,
         &pg->probe.timer, &pg->control_watch.timer, &pg->senders.timer, &pg->startup.timer, &pg->archiver.timer,
         &pg->file_status.timer, &pg->advance.timer, &pg->liveness.timer, &pg->file_status.stopped_timer,
-        &pg->segment_end.timer, &pg->dead_ends.timer};
+        &pg->dead_ends.timer};
 
     for (size_t i = 0; i < sizeof(timers) / sizeof(timers[0]); i++)
         apply(pg, timers[i]);
@@ -392,7 +392,6 @@ void pg_close(struct pg *pg, void (*cb)(void *ctx), void *ctx)
     callbacks_close(pg);
     control_close(pg);
     background_close(pg);
-    segment_end_close(pg);
     archive_close(pg);
     backlog_close(pg);
     history_archive_close(pg);

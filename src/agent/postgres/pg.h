@@ -125,7 +125,7 @@ enum pg_event {
  * status/subscriptions.c     subscriptions disabled_subscriptions imports local_commits remote_apply commits_checked
  * status/client_sampler.c    clients client_watch application_watch applications
  * conf/settings.c            reloads reload_us pending_restart pending_restart_reason recovery_stale
- * conf/commit_module.c       holds_all holds_consumers
+ * conf/commit_module.c       holds_all holds_consumers resumes_stream
  * conf/shut_out.c            shut_out can_shut_out
  * conf/conf_check.c          config_refused refused_setting
  * conf/own_files.c           overwritten

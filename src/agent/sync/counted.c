@@ -14,10 +14,10 @@
 #include <string.h>
 
 /* A member enters once it has caught up, so that a first join stalls no commit. Mode `on` may never put it into the
- * synchronous set. No status makes it leave. */
+ * synchronous set. No outage makes it leave. A delayed standby could not follow a new primary in time (L60). */
 static bool peer_counts(const struct ha_view *v, const struct ha_peer *p, bool has_counted)
 {
-    if (p->witness || p->never_synchronous)
+    if (p->witness || p->never_synchronous || p->replay_delayed)
         return false;
     return has_counted || p->in_sync || (p->sync_usable && sender_in(v->pg, p->name, "streaming") != NULL);
 }

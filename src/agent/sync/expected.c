@@ -47,6 +47,8 @@ static bool stays_away(const struct ha_view *v, const struct ha_peer *p)
 
     if ((p->obstacles & lasting) != 0 || p->cloning || ha_peer_outdated(v, p))
         return true;
+    if (p->replay_delayed && p->replayed_lsn < p->lsn && !is_connected(v, p)) /* it connects after its delay */
+        return true;
     return p->nostream || (p->replicatefrom[0] != '\0' && !same_text(p->replicatefrom, v->name));
 }
 

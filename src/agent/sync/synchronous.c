@@ -77,6 +77,12 @@ bool agent_sync_restorable(const struct agent *a)
     return !sync_remove_admitted(s, before.version, &before);
 }
 
+/* A promotion would end a standby's delay, so a delayed one confirms commits only where the others are too few. */
+static bool stands_in(const struct ha_peer *peer)
+{
+    return peer->nofailover || peer->replay_delayed;
+}
+
 static void view_peers(const struct agent *a, const struct ha_view *v, struct sync_view *s)
 {
     EACH_OF(v->pg->senders, v->pg->senders_nr, sender) {
@@ -91,7 +97,7 @@ static void view_peers(const struct agent *a, const struct ha_view *v, struct sy
         next = (struct sync_peer){.usable = peer->sync_usable && !(arrival.suspect && v->sync.one_disk_accepted),
                                   .unconfirmed_ms = arrival.unconfirmed_ms,
                                   .suspect = arrival.suspect,
-                                  .nofailover = peer->nofailover,
+                                  .nofailover = stands_in(peer),
                                   .priority = peer->sync_priority,
                                   .state_rank = state_rank(sender->sync_state),
                                   .lsn = sender_lsn(a, sender),
@@ -134,7 +140,7 @@ static void view_expected(const struct agent *a, const struct ha_view *v, struct
         while (p < s->peers + s->peers_nr && strcmp(p->name, peer->name) != 0)
             p++;
         if (p == s->peers + s->peers_nr) {
-            *p = (struct sync_peer){.nofailover = peer->nofailover,
+            *p = (struct sync_peer){.nofailover = stands_in(peer),
                                     .priority = peer->sync_priority,
                                     .state_rank = peer->in_sync ? -1 : -2,
                                     .lsn = peer->lsn};
@@ -379,6 +385,7 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
         return;
     }
     view_expected(a, v, s);
+    s->primary_never_led = ANY_OF(v->peers, v->peers_nr, p, ha_peer_never_led(v, p));
     s->no_standby = true;
     for (unsigned i = 0; i < v->peers_nr; i++)
         s->no_standby = s->no_standby && !expected_may_follow(&sync->expected, v, &v->peers[i]);

@@ -66,7 +66,8 @@ static bool successor_waits(const struct forecast *f, const struct ha_peer *succ
 {
     const struct forecast_member *m = FIRST_OF(f->members, f->members_nr, each, same_text(each->shown.name, successor->name));
 
-    return m != NULL && m->needs_standby_as_primary && forecast_confirming(f, m) == 0;
+    return m != NULL && m->needs_standby_as_primary &&
+           (forecast_confirming(f, m) == 0 || forecast_only_delayed(f, successor) != NULL);
 }
 
 static void leader_lost(const struct forecast *f, const struct forecast_member *lost, char ret[EXPLAIN_LEN])
@@ -101,6 +102,9 @@ static void leader_lost(const struct forecast *f, const struct forecast_member *
                  next.name, pause_s, candidate_lag(f->leader_lsn, next.lsn, next.fork_lsn));
     if (successor_waits(f, &next))
         text_append(ret, EXPLAIN_LEN, "; its commits then wait until a standby is back");
+    else if (forecast_only_delayed(f, &next) != NULL)
+        text_append(ret, EXPLAIN_LEN, "; its commits then go to one disk, because %s replays with a delay",
+                    forecast_only_delayed(f, &next)->shown.name);
     add_subscriptions(lost->shown.status, ret);
     if (next.slots_missing)
         text_append(ret, EXPLAIN_LEN, "; a replication slot is lost (pgquorum slots)");

@@ -4,6 +4,7 @@ from contextlib import closing
 from pathlib import Path
 
 from lab.cluster import PASSWORD
+from lab.features.streams import MEGABYTE, streamed
 from lab.host import init_cluster
 from lab.plain_postgres import PlainPostgres, bin_dir
 from lab.processes import run, wait_for
@@ -21,7 +22,7 @@ def histories(node):
     return sorted(int(path.stem, 16) for path in Path(node.data, "pg_wal").glob("*.history"))
 
 
-def test_the_segment_of_repeated_promotions_is_filled_and_ended(make_cluster):
+def test_the_segment_of_repeated_promotions_is_ended(make_cluster):
     cluster = init_cluster(make_cluster)
     cluster.settle().sql("select pg_switch_wal()")
     for _ in range(3):
@@ -32,8 +33,7 @@ def test_the_segment_of_repeated_promotions_is_filled_and_ended(make_cluster):
     cluster.switchover()
     primary = cluster.settle()
     wait_for(lambda: position(primary) // SEGMENT == segment + 1, "the next segment")
-    content = Path(primary.data, "pg_wal", f"{primary.timeline():08X}{segment:016X}").read_bytes()
-    assert content.count(b"0") > SEGMENT - (2 << 20), "commits would have waited for the padding"
+    assert all(streamed(node, primary) < MEGABYTE for node in cluster.standbys()), "commits waited for the padding"
 
 
 def age(node, timelines):

@@ -254,22 +254,6 @@ def test_a_procedure_waits_for_a_long_replay(make_cluster):
     assert cluster.settle() is slow
 
 
-def test_the_candidate_is_lost_while_the_segment_is_filled(make_cluster):
-    cluster = shaped_cluster(make_cluster, options=["--ttl", "6"], round_trip=0)
-    primary, (candidate, _) = cluster.settle(), cluster.standbys()
-    postmaster = primary.postmaster()
-    primary.sql("select txid_current(), pg_switch_wal()")
-    cluster.wait_caught_up()
-    cluster.network.slow(candidate.address, "4mbit")
-    filling = ("select count(*) from pg_stat_activity where application_name = 'pgquorum checkpoint'"
-               " and query ~ 'pg_current_wal_insert_lsn'")
-    with terminal(primary, "switchover", "--force", "--candidate", candidate.name) as command:
-        wait_for(lambda: primary.value(filling), "the fill")
-        candidate.lose_power()
-        assert command.wait(120) == 1
-    assert cluster.wait_primary() is primary and primary.postmaster() == postmaster
-
-
 # ---- a stop ----
 
 ORDERS = 40

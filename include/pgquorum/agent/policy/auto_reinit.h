@@ -21,6 +21,7 @@ struct auto_reinit {
     uint64_t epoch;
     uint64_t lsn, replayed_lsn;   /* the end of the local WAL and of replay, ... */
     uint64_t lsn_ms;              /* ... and since when both stand still */
+    uint64_t confirmed_ms;        /* since when the lack is LACK_CONFIRMED */
     uint64_t unreadable_lsn;      /* as in pg_result; 0: the standby is consistent */
     bool delayed;                 /* recovery_min_apply_delay is set */
     uint64_t tried;               /* a bit for each of the view's peers */

@@ -30,6 +30,7 @@ enum ha_role_action { /* at most one */
     HA_LEND,
     HA_RECLAIM,
     HA_SALVAGE,         /* as salvage_order() says */
+    HA_RESUME_REPLAY,
     HA_EXIT,            /* orderly stop is complete */
 };
 

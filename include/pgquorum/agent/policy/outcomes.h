@@ -9,7 +9,8 @@
 struct outcomes {
     uint64_t epoch, begun_epoch; /* the lock's newest epoch, and that in which the last operation began */
     uint64_t start_failed_ms, promote_failed_ms, clone_failed_ms, detach_failed_ms, other_failed_ms;
-    uint64_t check_wal_failed_ms;
+    uint64_t check_wal_failed_ms, resume_failed_ms;
+    uint64_t replay_resumed_us;  /* on the wall clock */
     char clone_source[NAME_LEN]; /* of the last base backup, ... */
     bool source_damaged;         /* ... which has failed on a wrong checksum */
     char clone_error[160];

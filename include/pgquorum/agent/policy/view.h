@@ -18,6 +18,7 @@
 #include "pgquorum/raft/state.h"
 #include "pgquorum/agent/policy/stop_handover.h"
 #include "pgquorum/agent/policy/stop_senders.h"
+#include "pgquorum/agent/policy/survivor_wal.h"
 #include "pgquorum/agent/policy/switchover.h"
 #include "pgquorum/agent/policy/wal_speed.h"
 #include "pgquorum/agent/policy/yield.h"
@@ -77,7 +78,8 @@ struct ha_peer { /* another member, known by its record or its status */
     bool cloning, asks_reinit; /* it takes a base backup; it asks the primary for its turn to be repaired (auto_reinit.h) */
     bool grants_reinit;        /* it has given this node that turn */
     bool streaming_fails;      /* it reports why it cannot stream */
-    bool needs_backup;         /* these two as in member_status */
+    bool replay_paused, replay_delayed, offers_wal;
+    bool needs_backup;         /* these five as in member_status */
     uint64_t task_bytes;
     bool data_known, data_empty, data_standby; /* of its data directory, for the first formation */
     int priority;
@@ -282,6 +284,7 @@ struct ha_view {
     struct hand_start hand_start;
     struct auto_reinit reinit;
     struct repair_wait repair;
+    struct survivor_wal survivor;
     struct yield yield;
 
     struct ha_peer remote; /* whom a standby cluster follows; host "" nobody: an archive */
@@ -311,6 +314,9 @@ uint64_t ha_view_stop_lsn(const struct ha_view *v);
 /* A transition bars this node, or has discarded its data. The same for another member. */
 bool ha_view_outdated(const struct ha_view *v);
 bool ha_peer_outdated(const struct ha_view *v, const struct ha_peer *p);
+/* S13. This member has made itself the primary of the synchronous set, and was not promoted then. An operator may have
+ * chosen it although it lacks commits, so no later set takes it over. */
+bool ha_peer_never_led(const struct ha_view *v, const struct ha_peer *p);
 /* A switchover to a site may go to this member. */
 bool ha_view_destined(const struct ha_view *v, const char *name, const char *site);
 /* The bar can be lifted: this standby has all that the primary had a moment ago. */

@@ -105,7 +105,7 @@ void seq_commit_module(struct pg *pg, struct buf *arguments, unsigned *arguments
 
 void commit_module_server_started(struct pg *pg)
 {
-    pg->facts.holds_all = pg->facts.holds_consumers = false;
+    pg->facts.holds_all = pg->facts.holds_consumers = pg->facts.resumes_stream = false;
     pg->commit_module.loaded = false;
     pg->commit_module.has_gate = false;
     pg->commit_module.outdated = false;
@@ -122,6 +122,7 @@ void commit_module_status_read(struct pg *pg)
     pg->commit_module.has_gate = strcmp(monitor_text(pg, COL_MODULE_HAS_GATE), proof) == 0;
     pg->facts.holds_all = strcmp(monitor_text(pg, COL_MODULE_HOLDS_ALL), proof) == 0;
     pg->facts.holds_consumers = strcmp(monitor_text(pg, COL_MODULE_HOLDS_CONSUMERS), proof) == 0;
+    pg->facts.resumes_stream = pg->commit_module.loaded && monitor_text(pg, COL_MODULE_REVISION)[0] != '\0';
     pg->commit_module.outdated =
         pg->commit_module.loaded && strverscmp(monitor_text(pg, COL_MODULE_REVISION), MODULE_REVISION) < 0;
     pg->commit_module.tried = shown[0] != '\0';

@@ -155,7 +155,7 @@ static bool upstream_slot(const struct pg *pg, char ret[NAME_LEN])
 {
     const json_t *remote = json_object_get(pg->standby_cluster, "primary_slot_name");
 
-    if (pg->upstream.remote ? !json_is_string(remote) : !pg->use_slots)
+    if (pg->upstream.remote ? !json_is_string(remote) : !pg->use_slots || pg->upstream.no_slot)
         return false;
     slot_name(pg->upstream.remote ? json_string_value(remote) : pg->config->name, ret);
     return ret[0] != '\0';

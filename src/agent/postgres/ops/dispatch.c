@@ -32,6 +32,7 @@ static const struct {
     [PG_ORDER_RECLAIM] = {order_reclaim, true},
     [PG_ORDER_CHECK_WAL] = {order_check_wal, true}, /* it takes less time than the recovery that waits for it */
     [PG_ORDER_SALVAGE] = {order_salvage, true},
+    [PG_ORDER_RESUME_REPLAY] = {order_resume_replay, true}, /* its steps have limits */
 };
 
 /* 0: no limit of its own. */

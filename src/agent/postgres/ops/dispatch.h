@@ -20,6 +20,7 @@ void order_check_lossless(struct pg *pg);
 void order_check_wal(struct pg *pg);
 void order_promote(struct pg *pg);
 void order_restart(struct pg *pg);
+void order_resume_replay(struct pg *pg);
 void order_rewind(struct pg *pg);
 
 #endif

@@ -14,7 +14,6 @@
 #include "agent/postgres/ops/keep_wal.h"
 #include "agent/postgres/ops/on_disk.h"
 #include "agent/postgres/ops/recover.h"
-#include "agent/postgres/ops/segment_fill.h"
 #include "agent/postgres/ops/senders.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/process.h"
@@ -147,18 +146,6 @@ static void before_stop(struct pg *pg, int err)
         op_wait(pg, 0, before_stop_ended);
 }
 
-/* Consumers may have connected during the fill. */
-static void segment_filled(struct pg *pg, int err)
-{
-    senders_note_consumers(pg, NULL);
-    if (err == ERR_REFUSED) /* the policy decides again, and may find no candidate */
-        op_return(pg, err);
-    else if (err != 0)
-        before_stop(pg, err);
-    else
-        op_sql_query(pg, CONSUMERS_QUERY, CONSUMERS_QUERY_MS, before_stop);
-}
-
 static void stop_checkpoint(struct pg *pg, int err);
 
 static void checkpoint_ended(struct pg *pg, int err)
@@ -172,10 +159,7 @@ static void checkpoint_ended(struct pg *pg, int err)
     }
     if (err != 0 && pg->op.abort_err == 0)
         log_info(pg->cfg.log, "checkpoint before the stop: %s", pg->op.result.errmsg);
-    if (err == 0 && segment_fill_is_due(pg))
-        seq_fill_segment(pg, segment_filled);
-    else
-        before_stop(pg, err);
+    before_stop(pg, err);
 }
 
 bool stop_awaits_checkpoint(const struct pg *pg)

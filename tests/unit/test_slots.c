@@ -156,7 +156,7 @@ static void test_present(void **state)
     have(r, "cdc")->generation = 0;
     plan(r);
     assert_int_equal(find_step(r, SLOT_NOTE, "n2")->generation, SLOT_MEMBER);
-    assert_int_equal(find_step(r, SLOT_NOTE, "cdc")->generation, 100); /* it may not be the one that got 99 */
+    assert_int_equal(find_step(r, SLOT_NOTE, "cdc")->generation, 99);
     r->pg.slots[0].generation = SLOT_MEMBER;
     r->pg.slots[1].generation = r->pg.slots[2].generation = GENERATION;
     r->view.recorded_nr = 2;

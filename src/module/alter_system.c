@@ -1,6 +1,6 @@
 #include "alter_system.h"
 
-#include "hold_cancel.h"
+#include "pgdata/conf/module_protocol.h"
 #include "server.h"
 #include "server_abi.h"
 

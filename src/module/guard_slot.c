@@ -1,7 +1,7 @@
 #include "guard_slot.h"
 
-#include "hold_cancel.h"
 #include "messages.h"
+#include "pgdata/conf/module_protocol.h"
 #include "server.h"
 #include "server_abi.h"
 

@@ -1,6 +1,6 @@
 #include "omit_zeros.h"
 
-#include "hold_cancel.h"
+#include "pgdata/conf/module_protocol.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/pgdata/pgparse.h"
 #include "receiver.h"

@@ -1,8 +1,8 @@
 #include "resume_stream.h"
 
-#include "hold_cancel.h"
 #include "messages.h"
 #include "own_segment.h"
+#include "pgdata/conf/module_protocol.h"
 #include "pgquorum/base/lsn.h"
 #include "receiver.h"
 #include "server.h"

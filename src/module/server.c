@@ -1,6 +1,6 @@
 #include "server.h"
 
-#include "hold_cancel.h"
+#include "pgdata/conf/module_protocol.h"
 #include "server_abi.h"
 
 #include <errno.h>

@@ -1,6 +1,6 @@
 #include "sim_drain.h"
 
-#include "module/hold_cancel.h"
+#include "pgdata/conf/module_protocol.h"
 #include "sim_pg_private.h"
 
 static bool answers(const struct sim_pg *pg)

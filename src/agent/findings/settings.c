@@ -4,7 +4,7 @@
 
 #include "rules.h"
 
-#include "module/hold_cancel.h"
+#include "pgdata/conf/module_protocol.h"
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/findings/trials.h"
 #include "pgquorum/base/json.h"

@@ -2,7 +2,7 @@
 
 #include "pgquorum/agent/findings/trials.h"
 
-#include "module/hold_cancel.h"
+#include "pgdata/conf/module_protocol.h"
 #include "pgquorum/agent/findings/clients_query.h"
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/base/array.h"

@@ -21,8 +21,8 @@
 
 #include "cli/client/statement.h"
 #include "cli/setup/application.h"
-#include "module/hold_cancel.h"
 #include "os/fs.h"
+#include "pgdata/conf/module_protocol.h"
 #include "pgquorum/agent/followed_import.h"
 #include "pgquorum/base/lsn.h"
 

@@ -6,8 +6,8 @@
 
 #include "cli/internal.h"
 #include "cli/setup/db.h"
-#include "module/hold_cancel.h"
 #include "os/blocking_sql.h"
+#include "pgdata/conf/module_protocol.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"

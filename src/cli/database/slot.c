@@ -7,8 +7,8 @@
 
 #include "cli/setup/db.h"
 #include "cli/setup/setup.h"
-#include "module/hold_cancel.h"
 #include "os/blocking_sql.h"
+#include "pgdata/conf/module_protocol.h"
 #include "pgquorum/base/text.h"
 
 #define TEXT_OF(number) #number

@@ -3,9 +3,9 @@
 #ifndef PGQUORUM_MODULE_FILES_H
 #define PGQUORUM_MODULE_FILES_H
 
-#include "module/hold_cancel.h"
 #include "os/fs.h"
 #include "os/job.h"
+#include "pgdata/conf/module_protocol.h"
 #include "pgdata/conf/server_program.h"
 
 /* The module's arguments are the last of the postmaster's, and this is the first of them. */

@@ -2,7 +2,7 @@
 #include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/pgdata/pgconf.h"
 
-#include "module/hold_cancel.h"
+#include "pgdata/conf/module_protocol.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/base/json.h"

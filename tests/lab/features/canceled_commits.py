@@ -11,7 +11,7 @@ from lab.features.configuration import set_in_auto_conf
 from lab.processes import state, wait_for
 
 SOURCES = Path(ROOT, "src/module")
-OLDEST, NEWEST = map(int, re.findall(r"_MAJOR (\d+)", (SOURCES / "hold_cancel.h").read_text()))
+OLDEST, NEWEST = map(int, re.findall(r"_MAJOR (\d+)", (SOURCES.parent / "pgdata/conf/module_protocol.h").read_text()))
 MAJORS = range(OLDEST, NEWEST + 1)
 HELD = "wait_event_type = 'Extension'"  # in pg_stat_activity: a sender or a worker that the module keeps waiting
 

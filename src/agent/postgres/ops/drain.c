@@ -4,7 +4,7 @@
 
 #include "agent/postgres/conf/connections.h"
 #include "agent/postgres/pg.h"
-#include "module/hold_cancel.h"
+#include "pgdata/conf/module_protocol.h"
 #include "pgquorum/agent/policy/drain.h"
 #include "pgquorum/base/log.h"
 

@@ -19,7 +19,8 @@
 enum { STEP_MS = 5000 };
 
 #define RESUME_QUERY                                                                                                 \
-    "SELECT pg_wal_replay_resume() WHERE current_setting('recovery_min_apply_delay') = '0'"                          \
+    "SELECT pg_is_wal_replay_paused(), pg_wal_replay_resume()"                                                       \
+    " WHERE current_setting('recovery_min_apply_delay') = '0'"                                                       \
     " AND concat(current_setting('recovery_target'), current_setting('recovery_target_lsn'),"                        \
     "  current_setting('recovery_target_name'), current_setting('recovery_target_time'),"                            \
     "  current_setting('recovery_target_xid')) = ''"                                                                 \
@@ -37,11 +38,9 @@ static void resumed(struct pg *pg, int err)
     if (err == 0 && PQntuples(pg->op.res) == 0)
         err = errmsg_fail(ERR_REFUSED, pg->op.result.errmsg, "replay stays paused: it has a delay, has reached its "
                                                              "recovery target, or needs a restart with higher limits");
-    if (err == 0) {
+    if (err == 0 && PQgetvalue(pg->op.res, 0, 0)[0] == 't') /* the order can precede the next status query */
         log_warning(pg->cfg.log, "resumed the paused WAL replay, because commits were waiting for this standby");
-        pg->facts.replay_paused = false;
-        monitor_refresh(pg);
-    }
+    monitor_refresh(pg);
     op_end(pg, err);
 }
 

@@ -11,7 +11,7 @@
 #include "agent/postgres/fast_shutdown.h"
 #include "agent/postgres/pg.h"
 #include "agent/postgres/status/rows.h"
-#include "module/hold_cancel.h"
+#include "pgdata/conf/module_protocol.h"
 #include "pgquorum/base/lsn.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"

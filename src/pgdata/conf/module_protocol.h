@@ -1,7 +1,7 @@
-/* What the agent and the commit module (module.c) agree on. A server outlives its agent, so the agent of a later
+/* What the agent and the commit module (src/module/) agree on. A server outlives its agent, so the agent of a later
  * release reads these values too. */
-#ifndef PGQUORUM_HOLD_CANCEL_H
-#define PGQUORUM_HOLD_CANCEL_H
+#ifndef PGQUORUM_MODULE_PROTOCOL_H
+#define PGQUORUM_MODULE_PROTOCOL_H
 
 /* The agent sets this parameter to MODULE_NOT_LOADED on the command line, and the module overwrites that with
  * MODULE_LOADED. The process ID makes it a proof: a value in a configuration file cannot pass for it. */

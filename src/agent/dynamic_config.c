@@ -200,8 +200,9 @@ static void agent_found_without_copy(struct agent *a, const char *why_unusable)
         a->settings.founding_found = text != NULL && agent_use_dynconf(a, text, errmsg);
     }
     if (why_unusable[0] != '\0') {
-        log_warning(a->cfg.log, "patroni.dynamic.json in the data directory is not used, bootstrap.dcs is: "
-                                "%s; correct it with `pgquorum edit-config`",
+        log_warning(a->cfg.log,
+                    "patroni.dynamic.json in the data directory is not used, bootstrap.dcs is: "
+                    "%s; correct it with `pgquorum edit-config`",
                     why_unusable);
         return;
     }

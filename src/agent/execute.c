@@ -100,8 +100,8 @@ static void agent_restart_order(struct agent *a, const struct ha_view *v, struct
 
     order->kind = PG_ORDER_RESTART;
     if (restart_drops_copies(v)) {
-        order->drop_copies_below = a->slots.memory.unverified_below > v->pg->timeline ? a->slots.memory.unverified_below
-                                                                                      : v->pg->timeline;
+        order->drop_copies_below =
+            a->slots.memory.unverified_below > v->pg->timeline ? a->slots.memory.unverified_below : v->pg->timeline;
     }
     if (timeout_ms != 0)
         order->deadline_ms = v->now_ms + timeout_ms;
@@ -330,8 +330,7 @@ void agent_carry_out(struct agent *a, const struct ha_view *v, const struct ha_p
     /* An adopted standby's settings are written only once its upstream is known, and the promotion waits for them. */
     if ((plan->also & HA_PREPARE) && v->pg->adopted && v->pg->run == PG_RUN_UP && a->executed.upstream[0] == 0)
         a->cfg.postgres.want_upstream(a->cfg.postgres.ctx, &(struct pg_upstream){0});
-    if (v->pg->shut_out && v->pg->standby_signal && pg_role_known(v->pg) && !v->awaits_indexes &&
-        !ha_view_writable(v))
+    if (v->pg->shut_out && v->pg->standby_signal && pg_role_known(v->pg) && !v->awaits_indexes && !ha_view_writable(v))
         a->cfg.postgres.admit_clients(a->cfg.postgres.ctx); /* for a primary, sync/synchronous.c decides */
     if (plan->also & HA_CANCEL)
         a->cfg.postgres.cancel(a->cfg.postgres.ctx);

@@ -98,8 +98,7 @@ static void add_voter(struct agent *agent, struct forecast *f, uint64_t id, cons
 static void gather_voters(struct agent *agent, struct forecast *f)
 {
     const struct engine *engine = dcs_engine(agent_dcs(agent));
-    const struct engine_configuration *c =
-        engine != NULL ? engine_latest_configuration(engine) : NULL;
+    const struct engine_configuration *c = engine != NULL ? engine_latest_configuration(engine) : NULL;
 
     for (unsigned i = 0; c != NULL && i < c->n; i++) {
         if (c->servers[i].role == ENGINE_VOTER)

@@ -28,8 +28,7 @@ static void agent_note_left_open(struct agent *a, uint64_t epoch)
         return;
     memcpy(a->grant.left_open, last->holder, sizeof(a->grant.left_open));
     log_warning(a->cfg.log, "taking the lock after %s, which was not fenced: %s; its PostgreSQL may accept writes",
-                last->holder,
-                last->abandoned ? "its agent was stopped in pause" : "an operator named it as unfenced");
+                last->holder, last->abandoned ? "its agent was stopped in pause" : "an operator named it as unfenced");
 }
 
 /* Notes how much WAL this election promises that its winner has (salvage.h). It promises nothing if an operator has

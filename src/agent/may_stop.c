@@ -13,8 +13,7 @@
 #include <string.h>
 #include <sys/param.h>
 
-enum { SCHEDULED_SOON_US = 60000000,
-       HANG_MS = 2000 };
+enum { SCHEDULED_SOON_US = 60000000, HANG_MS = 2000 };
 
 __attribute__((format(printf, 2, 3))) static bool refuse(char ret[EXPLAIN_LEN], const char *fmt, ...)
 {
@@ -44,9 +43,9 @@ static bool cluster_at_rest(const struct forecast *f, char ret[EXPLAIN_LEN])
 
 static bool member_at_rest(const struct forecast *f, const struct forecast_member *m, char ret[EXPLAIN_LEN])
 {
-    static const enum obstacle obstacles[] = {
-        OBSTACLE_STOPPING, OBSTACLE_RAFT_FULL, OBSTACLE_RAFT_BEHIND, OBSTACLE_NO_MAJORITY, OBSTACLE_CONTACTING_PEERS,
-        OBSTACLE_REINIT, OBSTACLE_DIVERGED, OBSTACLE_DISK_FULL, OBSTACLE_STALE_POSITION};
+    static const enum obstacle obstacles[] = {OBSTACLE_STOPPING,    OBSTACLE_RAFT_FULL,        OBSTACLE_RAFT_BEHIND,
+                                              OBSTACLE_NO_MAJORITY, OBSTACLE_CONTACTING_PEERS, OBSTACLE_REINIT,
+                                              OBSTACLE_DIVERGED,    OBSTACLE_DISK_FULL,        OBSTACLE_STALE_POSITION};
     const struct forecast_member *holder = forecast_holder(f);
     const struct member_status *s = m->shown.status;
     const struct ha_peer *p = &m->candidate;

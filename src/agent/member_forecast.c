@@ -107,8 +107,7 @@ unsigned forecast_failures_tolerated(const struct forecast *f)
 bool forecast_leader_ready(const struct forecast *f)
 {
     const struct forecast_member *m = forecast_holder(f);
-    enum pg_role role =
-        f->view.dynconf->standby_cluster != NULL ? ROLE_STANDBY_LEADER : ROLE_PRIMARY;
+    enum pg_role role = f->view.dynconf->standby_cluster != NULL ? ROLE_STANDBY_LEADER : ROLE_PRIMARY;
     const struct member_status *s = m != NULL && m->candidate.fresh ? m->shown.status : NULL;
 
     return s != NULL && s->epoch == f->view.lock.epoch && s->state == PG_RUNNING && s->role == role;

@@ -95,8 +95,7 @@ static bool is_about_to_vote(const struct forecast *f, const struct forecast_mem
            (p->obstacles & OBSTACLE_BIT(OBSTACLE_STOPPING)) == 0;
 }
 
-const struct forecast_member *forecast_awaiting_vote(const struct forecast *f,
-                                                     const struct forecast_member **ret_voter)
+const struct forecast_member *forecast_awaiting_vote(const struct forecast *f, const struct forecast_member **ret_voter)
 {
     *ret_voter = FIRST_OF(f->members, f->members_nr, m, is_about_to_vote(f, m));
     if (*ret_voter == NULL || f->view.sync.quorum != 1)

@@ -278,8 +278,7 @@ static bool agent_make_status(struct agent *a)
     s->state = status_state(a);
     s->role = status_role(a);
     s->system_id = pg->system_id;
-    s->timeline = pg->run == PG_RUN_UP ? pg->timeline : pg->control.valid ? pg_checkpoint_timeline(pg)
-                                                                          : 0;
+    s->timeline = pg->run == PG_RUN_UP ? pg->timeline : pg->control.valid ? pg_checkpoint_timeline(pg) : 0;
     s->flush_lsn = pg->run == PG_RUN_UP && !pg->recovery ? pg->flush_lsn : 0;
     s->received_lsn = pg->recovery ? pg->received_lsn : 0;
     s->replayed_lsn = pg->recovery ? pg->replayed_lsn : 0;
@@ -344,13 +343,12 @@ static bool agent_make_status(struct agent *a)
                     (pg->data != PG_DATA_USED || pg->system_id != 0 || pg->order != PG_ORDER_LOOK);
     s->data_empty = pg->data == PG_DATA_EMPTY || pg->data == PG_DATA_HALF;
     s->data_standby = pg_role_known(pg) ? pg->recovery : pg->standby_signal;
-    snprintf(s->upstream, sizeof(s->upstream), "%s",
-             pg->run == PG_RUN_UP && pg->recovery ? a->executed.upstream : "");
+    snprintf(s->upstream, sizeof(s->upstream), "%s", pg->run == PG_RUN_UP && pg->recovery ? a->executed.upstream : "");
     snprintf(s->task, sizeof(s->task), "%s", task_name(pg->order));
     s->archive = pg->archive;
     s->holds_received_wal = pg->holds_received_wal;
-    s->needs_backup = auto_reinit_needed(v) ||
-                      (s->data_empty && v->last.clone_failed_ms != 0 && pg->order != PG_ORDER_CLONE);
+    s->needs_backup =
+        auto_reinit_needed(v) || (s->data_empty && v->last.clone_failed_ms != 0 && pg->order != PG_ORDER_CLONE);
     s->asks_reinit = auto_reinit_asks(v) || repair_asks_turn(v, &a->plan);
     memcpy(s->reinit_granted, v->reinit.granted, sizeof(s->reinit_granted));
     s->reinit_us = pg->reinits.last_us;
@@ -518,8 +516,8 @@ void agent_set_member(struct agent *a)
     if (!c->witness)
         snprintf(m.member.conn_url, sizeof(m.member.conn_url), "postgres://%s/%s", agent_conn_address(a), database);
     if (c->postgresql.proxy_address != NULL) {
-        snprintf(m.member.proxy_url, sizeof(m.member.proxy_url), "postgres://%s/%s",
-                 c->postgresql.proxy_address, database);
+        snprintf(m.member.proxy_url, sizeof(m.member.proxy_url), "postgres://%s/%s", c->postgresql.proxy_address,
+                 database);
     }
     snprintf(m.member.version, sizeof(m.member.version), "%s", PGQUORUM_VERSION);
     m.member.format_max = COMMAND_FORMAT;

@@ -28,29 +28,31 @@ enum {
     TEXT_MAX = 4 * NAMES_LEN,
 };
 
-enum step { RESERVE,
-            START,
-            MOUNT,
-            REPAIR,
-            KEEP_UPGRADE,
-            RESTART,
-            RECONNECT,
-            WATCHDOG,
-            UNTAG,
-            REINIT,
-            RESUME,
-            RELAX,
-            ONE_DISK,
-            FAILOVER,
-            UNFENCED,
-            TAKEOVER,
-            RECOVER,
-            REBUILD,
-            END_RESTORE,
-            END_UPGRADE,
-            RESTORE,
-            RESET_WAL,
-            START_OVER };
+enum step {
+    RESERVE,
+    START,
+    MOUNT,
+    REPAIR,
+    KEEP_UPGRADE,
+    RESTART,
+    RECONNECT,
+    WATCHDOG,
+    UNTAG,
+    REINIT,
+    RESUME,
+    RELAX,
+    ONE_DISK,
+    FAILOVER,
+    UNFENCED,
+    TAKEOVER,
+    RECOVER,
+    REBUILD,
+    END_RESTORE,
+    END_UPGRADE,
+    RESTORE,
+    RESET_WAL,
+    START_OVER
+};
 
 /* In the texts, @ stands for the member and # for the last holder of the lock. */
 static const struct {
@@ -64,8 +66,8 @@ static const struct {
 } steps[] = {
     [RESERVE] = {"release_reserve", "pgquorum reserve release", "if you cannot enlarge the full disks",
                  .loses = "no data, but keeps the applications out until you have freed room"},
-    [START] = {"start", "systemctl start pgquorum", "if that host and its data are available", "nothing",
-               .local = true, .elects = true, .obstacles = {OBSTACLE_UNREACHABLE}},
+    [START] = {"start", "systemctl start pgquorum", "if that host and its data are available", "nothing", .local = true,
+               .elects = true, .obstacles = {OBSTACLE_UNREACHABLE}},
     [MOUNT] = {"mount_data", "systemctl restart pgquorum", "once its own data directory is back, not an older copy",
                "nothing", .local = true, .elects = true},
     [REPAIR] = {"repair", "systemctl restart pgquorum", "once you have removed the cause that `pgquorum list` shows",
@@ -99,9 +101,8 @@ static const struct {
                   "only if the missing voters cannot be started, and are off or cut off from all clients",
                   "all commits that @ lacks; a missing member may have been the primary without its knowledge",
                   .local = true},
-    [RECOVER] = {"recover", RECOVER_COMMAND,
-                 "only if the missing voters are lost for good and switched off", "the commits that only they had",
-                 .local = true},
+    [RECOVER] = {"recover", RECOVER_COMMAND, "only if the missing voters are lost for good and switched off",
+                 "the commits that only they had", .local = true},
     [REBUILD] = {"rebuild", .runbook = "docs/recovery.md#3-every-raft-directory-is-lost",
                  .condition = "only if every member has lost its Raft directory",
                  .loses = "nothing, if you begin on the last primary"},
@@ -131,8 +132,7 @@ static json_t *expand(const char *text, const char *member, const char *holder, 
     buf_auto out = {.max = TEXT_MAX};
 
     for (; *text != '\0'; text++) {
-        const char *name = *text == '@' ? member : *text == '#' ? holder
-                                                                : NULL;
+        const char *name = *text == '@' ? member : *text == '#' ? holder : NULL;
 
         if (name == NULL)
             buf_append(&out, text, 1);
@@ -173,13 +173,15 @@ static json_t *lacking(const struct forecast *f, const struct ha_peer *p)
 
 /* ---- what each member's data is good for ---- */
 
-enum data { DATA_UNHEARD, /* the member does not answer */
-            DATA_USABLE,  /* or nothing is known against it yet */
-            DATA_BLOCKED, /* PostgreSQL does not run on it, for a cause that may lie elsewhere */
-            DATA_FOREIGN, /* it has another system identifier */
-            DATA_DAMAGED,
-            DATA_GONE,
-            DATA_NONE /* a witness, or a restore has discarded it */ };
+enum data {
+    DATA_UNHEARD, /* the member does not answer */
+    DATA_USABLE,  /* or nothing is known against it yet */
+    DATA_BLOCKED, /* PostgreSQL does not run on it, for a cause that may lie elsewhere */
+    DATA_FOREIGN, /* it has another system identifier */
+    DATA_DAMAGED,
+    DATA_GONE,
+    DATA_NONE /* a witness, or a restore has discarded it */
+};
 
 static bool has_reason(const struct member_status *s, enum reason reason)
 {
@@ -207,8 +209,8 @@ static bool fails_to_start(const struct member_status *s)
 /* An error that is missing here, or is not in English, only keeps us from advising a restore directly. */
 static bool reports_damage(const struct member_status *s)
 {
-    static const char *const errors[] = {"checkpoint record", "redo location", "WAL ends before", "invalid page",
-                                         "checksum in control file", NULL};
+    static const char *const errors[] = {
+        "checkpoint record", "redo location", "WAL ends before", "invalid page", "checksum in control file", NULL};
 
     return has_reason(s, REASON_wal_damaged) || contains_any(s->reason, errors);
 }
@@ -326,8 +328,8 @@ static bool calls_for(const struct forecast *f, const struct forecast_member *m,
 {
     enum obstacle obstacle = eligibility(&f->view, &m->candidate, LEAD_ELECTION);
     const char *reason = m->candidate.fresh && m->shown.status != NULL ? m->shown.status->reason_code : "";
-    bool found = obstacle != OBSTACLE_NONE &&
-                 (obstacle == steps[step].obstacles[0] || obstacle == steps[step].obstacles[1]);
+    bool found =
+        obstacle != OBSTACLE_NONE && (obstacle == steps[step].obstacles[0] || obstacle == steps[step].obstacles[1]);
 
     for (size_t i = 0; i < sizeof(steps[0].reasons) / sizeof(steps[0].reasons[0]); i++)
         found = found || (reason[0] != '\0' && strcmp(reason, reason_name(steps[step].reasons[i])) == 0);
@@ -580,8 +582,8 @@ const char *remedies_text(const struct forecast *f, char ret[EXPLAIN_LEN])
         (void)json_unpack(row, "{s:s, s:s, s:s, s?s}", "command", &command, "condition", &condition, "loses", &loses,
                           "run_on", &host);
         len = snprintf(ret + at, EXPLAIN_LEN - at, "%s%s%s%s%s: %s%s%s, which loses %s; ", at > 0 ? "or " : "",
-                       host != NULL ? "on " : "", host != NULL ? host : "", host != NULL ? ", " : "",
-                       condition, quote, command, quote, loses);
+                       host != NULL ? "on " : "", host != NULL ? host : "", host != NULL ? ", " : "", condition, quote,
+                       command, quote, loses);
         if (at + (size_t)len >= room)
             break; /* a later remedy might fit, but may lose more data */
         at += (size_t)len;

@@ -105,15 +105,9 @@ static const struct fault_name {
     enum unfit fault;
     const char *name;
 } fault_names[] = {
-    {UNFIT_SUSPECTED, "suspected"},
-    {UNFIT_DAMAGED, "damaged"},
-    {UNFIT_LIBRARY, "library"},
-    {UNFIT_COLLATION, "collation"},
-    {UNFIT_DISK_FULL, "disk_full"},
-    {UNFIT_INCOMPLETE, "incomplete"},
-    {UNFIT_TABLESPACE, "tablespace"},
-    {UNFIT_DATABASE, "database"},
-    {UNFIT_SESSIONS, "sessions"},
+    {UNFIT_SUSPECTED, "suspected"},   {UNFIT_DAMAGED, "damaged"},     {UNFIT_LIBRARY, "library"},
+    {UNFIT_COLLATION, "collation"},   {UNFIT_DISK_FULL, "disk_full"}, {UNFIT_INCOMPLETE, "incomplete"},
+    {UNFIT_TABLESPACE, "tablespace"}, {UNFIT_DATABASE, "database"},   {UNFIT_SESSIONS, "sessions"},
 };
 
 static json_t *unfitness_json(unsigned faults)

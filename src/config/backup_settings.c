@@ -20,8 +20,7 @@
 #define NAME_BYTES "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-"
 #define INTERVAL "a time such as 12h or 7d, or 0 for never"
 
-enum { TEXT_MAX = 400,
-       LONGEST_S = 50 * 365 * DAY_S };
+enum { TEXT_MAX = 400, LONGEST_S = 50 * 365 * DAY_S };
 
 static const struct key {
     const char *name;

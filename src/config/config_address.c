@@ -79,15 +79,13 @@ static bool split_list(const char *list, int default_port, char ret_hosts[ADDR_L
     return true;
 }
 
-int config_split_address(const char *address, int default_port, char *ret_host, size_t host_len,
-                         int *ret_port)
+int config_split_address(const char *address, int default_port, char *ret_host, size_t host_len, int *ret_port)
 {
     char hosts[ADDR_LEN];
     int port;
 
     if (strchr(address, ',') == NULL || strlen(address) >= ADDR_LEN ||
-        !split_list(address, default_port, hosts, &port) ||
-        strlen(hosts) >= host_len)
+        !split_list(address, default_port, hosts, &port) || strlen(hosts) >= host_len)
         return split_one(address, default_port, ret_host, host_len, ret_port);
     memcpy(ret_host, hosts, strlen(hosts) + 1);
     *ret_port = port;
@@ -103,8 +101,7 @@ void config_first_host(const char *address, char host[ADDR_LEN], int *ret_port)
 
 bool host_is_wildcard(const char *host)
 {
-    return host[0] == 0 || strcmp(host, "*") == 0 || strcmp(host, "0.0.0.0") == 0 ||
-           strcmp(host, "::") == 0;
+    return host[0] == 0 || strcmp(host, "*") == 0 || strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0;
 }
 
 bool host_is_loopback(const char *host)

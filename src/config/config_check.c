@@ -16,8 +16,9 @@
 
 static void check_required(struct loading *l)
 {
-    unsigned flag = l->use == CONFIG_RUN || l->use == CONFIG_CHECK ? KEY_RUN : l->use == CONFIG_WITNESS ? KEY_WITNESS
-                                                                                                        : 0;
+    unsigned flag = l->use == CONFIG_RUN || l->use == CONFIG_CHECK ? KEY_RUN
+                    : l->use == CONFIG_WITNESS                     ? KEY_WITNESS
+                                                                   : 0;
     char words[WORDS_LEN];
 
     for (size_t i = 0; config_key_at(i) != NULL; i++) {
@@ -71,8 +72,7 @@ static void check_store(struct loading *l)
             continue;
         store = key->path;
         if (config_value(l, "raft") != NULL) {
-            config_remark(l, store,
-                          "ignored; pgquorum keeps the cluster's state itself, see the `raft` section");
+            config_remark(l, store, "ignored; pgquorum keeps the cluster's state itself, see the `raft` section");
         }
     }
     if (l->use == CONFIG_CLI)
@@ -121,16 +121,15 @@ static void check_identity(struct loading *l)
     }
     if (l->config->scope != NULL && !scope_valid(l->config->scope))
         config_problem(l, "scope", "expected at most %d bytes without control characters", NAME_LEN - 1);
-    if (l->config->name != NULL &&
-        strcmp(l->config->name, "__patroni_strict_sync_replica_placeholder__") == 0)
+    if (l->config->name != NULL && strcmp(l->config->name, "__patroni_strict_sync_replica_placeholder__") == 0)
         config_problem(l, "name", "this name is reserved; expected another");
 }
 
 static void check_raft_secrets(struct loading *l)
 {
     const struct config_raft *raft = &l->config->raft;
-    bool local = address_is_loopback(raft->self_addr) &&
-                 (raft->bind_addr == NULL || address_is_loopback(raft->bind_addr));
+    bool local =
+        address_is_loopback(raft->self_addr) && (raft->bind_addr == NULL || address_is_loopback(raft->bind_addr));
 
     for (size_t i = 0; i < raft->partner_addrs.n; i++)
         local = local && address_is_loopback(raft->partner_addrs.items[i]);
@@ -150,10 +149,9 @@ static void check_raft_secrets(struct loading *l)
     }
     if (raft->certfile == NULL && (raft->password == NULL || raft->password[0] == 0) && !local &&
         raft->self_addr != NULL) {
-        config_problem(
-            l, "raft.password",
-            "is missing; expected a secret shared by all nodes, or raft.certfile, raft.keyfile and "
-            "raft.cafile: only loopback addresses need neither");
+        config_problem(l, "raft.password",
+                       "is missing; expected a secret shared by all nodes, or raft.certfile, raft.keyfile and "
+                       "raft.cafile: only loopback addresses need neither");
     }
 }
 
@@ -187,8 +185,7 @@ static void check_raft(struct loading *l)
         first = first == NULL ? key->path : first;
     }
     if (first != NULL) {
-        config_remark(l, first,
-                      "ignored, timings of another store: %s; see raft.election_timeout, raft.heartbeat",
+        config_remark(l, first, "ignored, timings of another store: %s; see raft.election_timeout, raft.heartbeat",
                       timings);
     }
     if (raft->self_addr != NULL) {
@@ -206,8 +203,7 @@ static void check_raft(struct loading *l)
     for (size_t i = 0; i < raft->partner_addrs.n; i++) {
         for (size_t j = 0; j < i; j++) {
             if (strcmp(raft->partner_addrs.items[i], raft->partner_addrs.items[j]) == 0) {
-                config_problem(l, "raft.partner_addrs",
-                               "'%s' is there twice; expected every other voter once",
+                config_problem(l, "raft.partner_addrs", "'%s' is there twice; expected every other voter once",
                                raft->partner_addrs.items[i]);
             }
         }
@@ -321,8 +317,7 @@ static void check_dcs(struct loading *l)
 static void check_bootstrap(struct loading *l)
 {
     if (config_value(l, "bootstrap.users") != NULL) {
-        config_remark(l, "bootstrap.users",
-                      "ignored; users are created by bootstrap.post_bootstrap, or manually");
+        config_remark(l, "bootstrap.users", "ignored; users are created by bootstrap.post_bootstrap, or manually");
     }
     if (json_is_string(config_value(l, "bootstrap.method")) &&
         strcmp(json_string_value(config_value(l, "bootstrap.method")), "initdb") != 0 &&
@@ -343,8 +338,7 @@ void config_check_connect_address(struct loading *l, const char *path, const cha
         return;
     config_first_host(address, host, &port);
     if (host_is_wildcard(host)) {
-        config_problem(l, path,
-                       "'%s' is not allowed; expected the one host:port at which others reach this node",
+        config_problem(l, path, "'%s' is not allowed; expected the one host:port at which others reach this node",
                        address);
     } else if (host_is_loopback(host) && !address_is_loopback(l->config->raft.self_addr)) {
         config_remark(l, path,

@@ -58,18 +58,15 @@ struct listening {
 /* hosts is cut into its parts, to which the result points. */
 static struct listening judge_hosts(char *hosts)
 {
-    struct listening all = {
-        .everywhere = hosts[0] == 0, .localhost = hosts[0] == 0, .first = hosts};
+    struct listening all = {.everywhere = hosts[0] == 0, .localhost = hosts[0] == 0, .first = hosts};
     char *rest = NULL;
 
-    for (char *host = strtok_r(hosts, ",", &rest); host != NULL;
-         host = strtok_r(NULL, ",", &rest)) {
+    for (char *host = strtok_r(hosts, ",", &rest); host != NULL; host = strtok_r(NULL, ",", &rest)) {
         if (host_is_wildcard(host))
             all.everywhere = true;
         else if (!host_is_loopback(host) && all.outer == NULL)
             all.outer = host;
-        if (host_is_wildcard(host) || strcasecmp(host, "localhost") == 0 ||
-            strcmp(host, "127.0.0.1") == 0)
+        if (host_is_wildcard(host) || strcasecmp(host, "localhost") == 0 || strcmp(host, "127.0.0.1") == 0)
             all.localhost = true;
     }
     return all;
@@ -85,8 +82,7 @@ static void default_connect_address(struct loading *l, const char *path, char **
     struct listening all;
     int port, self_port;
 
-    if (*at != NULL || listen == NULL ||
-        config_split_address(listen, 5432, hosts, sizeof(hosts), &port) != 0)
+    if (*at != NULL || listen == NULL || config_split_address(listen, 5432, hosts, sizeof(hosts), &port) != 0)
         return;
     all = judge_hosts(hosts);
     config_first_host(l->config->raft.self_addr, self, &self_port);
@@ -130,8 +126,7 @@ static int bracket_listen(struct loading *l)
     if (inet_pton(AF_INET6, last, &ip6) == 1 && !host_is_loopback(host) && !host_is_wildcard(host) &&
         (port != connect_port || strcmp(last, connect_host) == 0)) {
         config_remark(l, "postgresql.listen", "%s is read as an address, with port 5432; for port %ld write [%s]:%ld",
-                      last,
-                      port, host, port);
+                      last, port, host, port);
         return 0;
     }
     if (asprintf(&bracketed, "%.*s[%s]:%ld", (int)(last - p->listen), p->listen, host, port) < 0)
@@ -232,8 +227,8 @@ static void collect_settings(struct loading *l)
 
 /* nofailover and failover_priority, nosync and sync_priority: the boolean wins, a contradiction is
  * logged. Returns the boolean in effect. */
-static bool settle_priority(struct loading *l, const json_t *tags, const char *boolean,
-                            const char *priority, int *level)
+static bool settle_priority(struct loading *l, const json_t *tags, const char *boolean, const char *priority,
+                            int *level)
 {
     const json_t *given = json_object_get(tags, boolean);
     char path[PATH_LEN];
@@ -244,8 +239,8 @@ static bool settle_priority(struct loading *l, const json_t *tags, const char *b
     yes = value_is_truthy(given);
     if (json_object_get(tags, priority) != NULL && yes == (*level > 0)) {
         snprintf(path, sizeof(path), "tags.%s", boolean);
-        config_remark(l, path, "Conflicting configuration between %s: %s and %s: %d. Defaulting to %s: %s",
-                      boolean, yes ? "True" : "False", priority, *level, boolean, yes ? "True" : "False");
+        config_remark(l, path, "Conflicting configuration between %s: %s and %s: %d. Defaulting to %s: %s", boolean,
+                      yes ? "True" : "False", priority, *level, boolean, yes ? "True" : "False");
     }
     if (yes)
         *level = 0;
@@ -284,8 +279,7 @@ static void collect_tags(struct loading *l)
     t->noloadbalance = value_is_truthy(json_object_get(tags, "noloadbalance"));
     t->clonefrom = value_is_truthy(json_object_get(tags, "clonefrom"));
     t->nostream = value_is_truthy(json_object_get(tags, "nostream"));
-    t->nofailover =
-        settle_priority(l, tags, "nofailover", "failover_priority", &t->failover_priority);
+    t->nofailover = settle_priority(l, tags, "nofailover", "failover_priority", &t->failover_priority);
     t->nosync = settle_priority(l, tags, "nosync", "sync_priority", &t->sync_priority);
     publish_tags(l, tags);
 }

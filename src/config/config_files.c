@@ -9,8 +9,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-static void file_problem(struct config_report *report, const char *key, const char *value,
-                         const char *words)
+static void file_problem(struct config_report *report, const char *key, const char *value, const char *words)
 {
     buf_printf(&report->errors, "%s %s %s\n", key, value, words);
     report->errors_nr++;
@@ -36,8 +35,7 @@ bool config_program_exists(const char *dir, const char *name)
 
 int config_check_files(const struct config *config, struct config_report *report)
 {
-    static const char *const programs[] = {"postgres", "initdb", "pg_controldata", "pg_basebackup",
-                                           "pg_rewind"};
+    static const char *const programs[] = {"postgres", "initdb", "pg_controldata", "pg_basebackup", "pg_rewind"};
     char found[BIN_DIR_LEN];
     const char *bin_dir = programs_of_node(config, found);
     const char *data_dir = config->postgresql.data_dir;
@@ -46,11 +44,12 @@ int config_check_files(const struct config *config, struct config_report *report
     struct stat st;
 
     if (bin_dir != NULL && (stat(bin_dir, &st) != 0 || !S_ISDIR(st.st_mode))) {
-        file_problem(report, "postgresql.bin_dir", bin_dir, "does not exist: it must be the directory with "
-                                                            "PostgreSQL's programs");
+        file_problem(report, "postgresql.bin_dir", bin_dir,
+                     "does not exist: it must be the directory with "
+                     "PostgreSQL's programs");
     }
-    for (size_t i = 0;
-         !config->witness && report->errors_nr == before && i < sizeof(programs) / sizeof(programs[0]); i++) {
+    for (size_t i = 0; !config->witness && report->errors_nr == before && i < sizeof(programs) / sizeof(programs[0]);
+         i++) {
         const char *name = json_string_value(json_object_get(config->postgresql.bin_name, programs[i]));
 
         if (config_program_exists(bin_dir, name != NULL ? name : programs[i]))

@@ -27,8 +27,7 @@ static int adopt_legacy_roles(struct loading *l)
         snprintf(place, sizeof(place), "%s", config_source_place(&l->source, path));
         snprintf(path, sizeof(path), "postgresql.authentication.%s", roles[i][1]);
         if (json_object_set_new(l->source.places, path, json_string(place)) != 0 ||
-            json_object_set(authentication, roles[i][1], role) != 0 ||
-            json_object_del(postgresql, roles[i][0]) != 0 ||
+            json_object_set(authentication, roles[i][1], role) != 0 || json_object_del(postgresql, roles[i][0]) != 0 ||
             (i == 2 && json_object_get(postgresql, "use_pg_rewind") == NULL &&
              json_object_set_new(postgresql, "use_pg_rewind", json_true()) != 0))
             return ERR_NOMEM;
@@ -47,10 +46,9 @@ static int adopt_legacy_name(struct loading *l)
         return 0;
     if (top != NULL && !json_equal(top, name))
         config_remark(l, "postgresql.name", "ignored; the top-level `name` applies");
-    if (top == NULL &&
-        (json_object_set(l->source.document, "name", name) != 0 ||
-         json_object_set_new(l->source.places, "name",
-                             json_string(config_source_place(&l->source, "postgresql.name"))) != 0))
+    if (top == NULL && (json_object_set(l->source.document, "name", name) != 0 ||
+                        json_object_set_new(l->source.places, "name",
+                                            json_string(config_source_place(&l->source, "postgresql.name"))) != 0))
         return ERR_NOMEM;
     (void)json_object_del(config_value(l, "postgresql"), "name");
     return 0;

@@ -7,8 +7,7 @@
 #include <ctype.h>
 #include <string.h>
 
-enum { DATABASES_MAX = 256,
-       OPTIONS_LEN_MAX = 1024 };
+enum { DATABASES_MAX = 256, OPTIONS_LEN_MAX = 1024 };
 
 static bool name_is_valid(const char *name)
 {

@@ -8,15 +8,13 @@
 #include <stdio.h>
 #include <string.h>
 
-static void report_line(struct buf *lines, const char *place, const char *path, const char *fmt,
-                        va_list args)
+static void report_line(struct buf *lines, const char *place, const char *path, const char *fmt, va_list args)
 {
     char text[1024];
     size_t start = lines->len;
 
     vsnprintf(text, sizeof(text), fmt, args);
-    buf_printf(lines, "%s: %s%s%s", place, path == NULL ? "" : path, path == NULL ? "" : ": ",
-               text);
+    buf_printf(lines, "%s: %s%s%s", place, path == NULL ? "" : path, path == NULL ? "" : ": ", text);
     for (size_t i = start; i < lines->len; i++) { /* one line each, whatever a key is called */
         if (lines->bytes[i] < 0x20 || lines->bytes[i] == 0x7f)
             lines->bytes[i] = '?';
@@ -54,8 +52,9 @@ void config_problem(struct loading *l, const char *path, const char *fmt, ...)
     va_list args;
 
     va_start(args, fmt);
-    report_line(!harmless ? &l->report->errors : needed ? &l->report->ignored
-                                                        : &l->report->warnings,
+    report_line(!harmless ? &l->report->errors
+                : needed  ? &l->report->ignored
+                          : &l->report->warnings,
                 config_source_place(&l->source, path), path, fmt, args);
     va_end(args);
     if (harmless)

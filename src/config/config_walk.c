@@ -18,14 +18,8 @@ json_t *config_value(const struct loading *l, const char *path)
 static void describe(const struct config_key *key, const json_t *value, char *text, size_t len)
 {
     static const char *const kinds[] = {
-        [JSON_OBJECT] = "a map",
-        [JSON_ARRAY] = "a list",
-        [JSON_STRING] = "this text",
-        [JSON_INTEGER] = "a number",
-        [JSON_REAL] = "a number",
-        [JSON_TRUE] = "a boolean",
-        [JSON_FALSE] = "a boolean",
-        [JSON_NULL] = "nothing",
+        [JSON_OBJECT] = "a map",  [JSON_ARRAY] = "a list",   [JSON_STRING] = "this text", [JSON_INTEGER] = "a number",
+        [JSON_REAL] = "a number", [JSON_TRUE] = "a boolean", [JSON_FALSE] = "a boolean",  [JSON_NULL] = "nothing",
     };
     /* A section is text when the spaces after its colons are missing, as in "password:word". */
     bool secret = (key->flags & KEY_SECRET) != 0 || key->type == KEY_SECTION;
@@ -47,21 +41,19 @@ const char *config_expected(const struct config_key *key, char words[WORDS_LEN])
     return words;
 }
 
-static void wrong_value(struct loading *l, const struct config_key *key, const char *path,
-                        const json_t *value)
+static void wrong_value(struct loading *l, const struct config_key *key, const char *path, const json_t *value)
 {
     char found[96], words[WORDS_LEN];
 
     describe(key, value, found, sizeof(found));
     config_problem(l, path, "%s is not allowed; expected %s%s", found, config_expected(key, words),
-                   key->type == KEY_TEXT && (json_is_number(value) || json_is_boolean(value))
-                       ? " (put it in quotes)"
-                       : "");
+                   key->type == KEY_TEXT && (json_is_number(value) || json_is_boolean(value)) ? " (put it in quotes)"
+                                                                                              : "");
 }
 
 /* Warns of a key that is misspelt, in the wrong section or unknown. The key stays in the document, without effect. */
-static void unknown_key(struct loading *l, const char *section, unsigned section_flags,
-                        const char *path, const json_t *value)
+static void unknown_key(struct loading *l, const char *section, unsigned section_flags, const char *path,
+                        const json_t *value)
 {
     const char *near = config_key_near(path), *elsewhere = config_key_elsewhere(path);
 
@@ -75,8 +67,7 @@ static void unknown_key(struct loading *l, const char *section, unsigned section
         config_remark(l, path, "unknown key, ignored; did you mean %s%s?",
                       strncmp(path, "bootstrap.dcs.postgresql.", 25) == 0 ? "bootstrap.dcs." : "", near);
     } else if ((section_flags & KEY_OPEN) != 0 &&
-               (strcmp(section, "tags") == 0 || json_is_object(value) ||
-                strstr(section, "callbacks") != NULL)) {
+               (strcmp(section, "tags") == 0 || json_is_object(value) || strstr(section, "callbacks") != NULL)) {
         return; /* custom tags; sections of replica and bootstrap methods */
     } else if (elsewhere != NULL) {
         config_remark(l, path, "unknown key, ignored; did you mean %s?", elsewhere);
@@ -114,8 +105,7 @@ static bool is_list(const struct config_key *key)
 }
 
 /* Reports the first wrong item of a list, so that the error points to that item's line. */
-static void wrong_list(struct loading *l, const struct config_key *key, const char *path,
-                       const json_t *value)
+static void wrong_list(struct loading *l, const struct config_key *key, const char *path, const json_t *value)
 {
     char item_path[PATH_LEN + 24], host[ADDR_LEN];
     const json_t *item;
@@ -144,8 +134,7 @@ static bool is_left_empty(const struct config_key *key, const json_t *value)
 
 static void walk(struct loading *l, const char *section, unsigned section_flags, json_t *object);
 
-static void walk_key(struct loading *l, const char *section, unsigned section_flags,
-                     const char *path, json_t *value)
+static void walk_key(struct loading *l, const char *section, unsigned section_flags, const char *path, json_t *value)
 {
     const struct config_key *key = config_key_find(path);
     bool below_dcs = strncmp(path, "bootstrap.dcs.", 14) == 0;
@@ -182,9 +171,8 @@ static void walk_key(struct loading *l, const char *section, unsigned section_fl
 /* A witness skips the sections that only a database host uses. */
 static bool needed(const struct loading *l, const char *key)
 {
-    return l->use != CONFIG_WITNESS ||
-           (strcmp(key, "postgresql") != 0 && strcmp(key, "bootstrap") != 0 &&
-            strcmp(key, "watchdog") != 0 && strcmp(key, "tags") != 0);
+    return l->use != CONFIG_WITNESS || (strcmp(key, "postgresql") != 0 && strcmp(key, "bootstrap") != 0 &&
+                                        strcmp(key, "watchdog") != 0 && strcmp(key, "tags") != 0);
 }
 
 static void walk(struct loading *l, const char *section, unsigned section_flags, json_t *object)
@@ -195,8 +183,7 @@ static void walk(struct loading *l, const char *section, unsigned section_flags,
         const char *key = json_object_iter_key(at);
         if (section[0] == 0 && !needed(l, key))
             continue;
-        if (snprintf(path, sizeof(path), "%s%s%s", section, section[0] == 0 ? "" : ".", key) <
-            (int)sizeof(path))
+        if (snprintf(path, sizeof(path), "%s%s%s", section, section[0] == 0 ? "" : ".", key) < (int)sizeof(path))
             walk_key(l, section, section_flags, path, json_object_iter_value(at));
     }
 }

@@ -58,8 +58,8 @@ static const struct guarded_key {
 
 /* Keys that begin like this are replaced with their whole section. The rest of it would name another address or
  * repository than the owner meant, or one without encryption. */
-static const char *const inseparable[] = {"virtual_ip.", "backup.repository", "backup.stanza", "backup.secret",
-                                          "backup.cipher", "backup.authority", "backup.s3_", NULL};
+static const char *const inseparable[] = {"virtual_ip.",   "backup.repository", "backup.stanza", "backup.secret",
+                                          "backup.cipher", "backup.authority",  "backup.s3_",    NULL};
 
 /* ---- keys, of the form NAME or SECTION.NAME ---- */
 

@@ -5,10 +5,7 @@
 
 /* The state of one config_load(), and its steps. */
 
-enum { REPORT_LEN_MAX = 1 << 18,
-       PATH_LEN = 1024,
-       WORDS_LEN = 512,
-       PEER_PORT = 7008 };
+enum { REPORT_LEN_MAX = 1 << 18, PATH_LEN = 1024, WORDS_LEN = 512, PEER_PORT = 7008 };
 
 struct loading {
     enum config_use use;

@@ -212,9 +212,9 @@ int config_apply_managed(struct loading *l)
     struct config *c = l->config;
     const json_t *document = l->source.document;
     const char *given = document_text(document, "raft.data_dir");
-    text_auto *state_dir = given != NULL ? strdup(given)
-                                         : config_default_raft_dir(document_text(document, "scope"),
-                                                                   document_text(document, "name"));
+    text_auto *state_dir =
+        given != NULL ? strdup(given)
+                      : config_default_raft_dir(document_text(document, "scope"), document_text(document, "name"));
 
     c->written = json_deep_copy(document);
     c->foreign = json_object();

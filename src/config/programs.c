@@ -11,8 +11,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { FIRST_MAJOR = 10,
-       LAST_MAJOR = 99 };
+enum { FIRST_MAJOR = 10, LAST_MAJOR = 99 };
 
 /* The agent's user writes the record, and must not choose what root runs. */
 static bool only_root_can_change(const char *directory)

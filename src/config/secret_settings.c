@@ -45,8 +45,8 @@ static const char *const id_keys[] = {"backup.authority", "backup.cipher_secret"
 
 static const char *const slot_lists[] = {"slots", "permanent_slots", "permanent_replication_slots", "ignore_slots",
                                          NULL};
-static const char *const harmless_slot_keys[] = {"name", "type", "database", "plugin", "cluster_type",
-                                                 "keep_max", "keep_max_action", "alarm_after", NULL};
+static const char *const harmless_slot_keys[] = {
+    "name", "type", "database", "plugin", "cluster_type", "keep_max", "keep_max_action", "alarm_after", NULL};
 
 /* clang-format off */
 static const char *const harmless_options[] = {

@@ -19,8 +19,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { POLL_MS = 20,
-       LAG_MAX_MS = 200 };
+enum { POLL_MS = 20, LAG_MAX_MS = 200 };
 
 /* For the linker's --wrap: other files call wrap_FUNCTION, and real_FUNCTION is the original. */
 #define WRAP(function)                                                 \

@@ -14,8 +14,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { GRACE_MS = 1500,
-       POLL_MS = 10 };
+enum { GRACE_MS = 1500, POLL_MS = 10 };
 
 static const struct kind {
     const char *name;

@@ -13,8 +13,9 @@
 #include <string.h>
 #include <time.h>
 
-enum { SERIAL_BITS = 127,
-       COMMON_NAME_MAX = 64,
+enum {
+    SERIAL_BITS = 127,
+    COMMON_NAME_MAX = 64,
 };
 
 struct identity {
@@ -123,8 +124,9 @@ static EVP_PKEY *key_of(const unsigned char seed[AUTHORITY_SEED_LEN])
 {
     /* RFC 5915 in DER: version 1, the private key, and the name of P-256. OpenSSL computes the public key. */
     enum { KEY_AT = 7 };
-    unsigned char der[] = {0x30, 0x31, 0x02, 0x01, 0x01, 0x04, 0x20, [KEY_AT + AUTHORITY_SEED_LEN] = 0xa0, 0x0a,
-                           0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d, 0x03, 0x01, 0x07};
+    unsigned char der[] = {0x30, 0x31, 0x02, 0x01, 0x01, 0x04, 0x20, [KEY_AT + AUTHORITY_SEED_LEN] = 0xa0,
+                           0x0a, 0x06, 0x08, 0x2a, 0x86, 0x48, 0xce, 0x3d,
+                           0x03, 0x01, 0x07};
 
     memcpy(der + KEY_AT, seed, AUTHORITY_SEED_LEN);
     return d2i_PrivateKey(EVP_PKEY_EC, NULL, &(const unsigned char *){der}, sizeof(der));
@@ -261,8 +263,7 @@ enum certificate_verdict certificate_judge(const char *pem, const json_t *author
     X509_free(cert);
     X509_free(ca);
     ERR_clear_error();
-    return fit ? CERTIFICATE_FIT : ours ? CERTIFICATE_UNFIT
-                                        : CERTIFICATE_FOREIGN;
+    return fit ? CERTIFICATE_FIT : ours ? CERTIFICATE_UNFIT : CERTIFICATE_FOREIGN;
 }
 
 /* A host without a domain matches in any domain. */

@@ -38,15 +38,14 @@ struct check {
 /* ---- libraries ---- */
 
 /* `directory` is `len` bytes long. A file that cannot be inspected counts as present. */
-static bool find_in(const struct check *c, const char *directory, size_t len, const char *name,
-                    char ret[PATH_MAX])
+static bool find_in(const struct check *c, const char *directory, size_t len, const char *name, char ret[PATH_MAX])
 {
     size_t skip = strncmp(directory, LIBDIR, strlen(LIBDIR)) == 0 ? strlen(LIBDIR) : 0;
     struct stat st;
 
     for (int suffix = 0; suffix < 2; suffix++) {
-        snprintf(ret, PATH_MAX, "%s%.*s/%s%s", skip > 0 ? c->libdir : "", (int)(len - skip), directory + skip,
-                 name, suffix ? ".so" : "");
+        snprintf(ret, PATH_MAX, "%s%.*s/%s%s", skip > 0 ? c->libdir : "", (int)(len - skip), directory + skip, name,
+                 suffix ? ".so" : "");
         if (ret[0] != '/' || (skip > 0 && c->libdir[0] == '\0') ||
             (stat(ret, &st) == 0 ? !S_ISDIR(st.st_mode) : errno != ENOENT))
             return true;
@@ -190,11 +189,8 @@ static const struct kind {
     const char *name;
     bool (*is_met)(const struct check *c, const char *name, char ret[REASON_LEN]);
 } kinds[] = {
-    {"locales", has_locale},
-    {"preloaded", has_library},
-    {"libraries", has_library},
-    {"extensions", has_extension},
-    {"compressions", has_compression},
+    {"locales", has_locale},       {"preloaded", has_library},        {"libraries", has_library},
+    {"extensions", has_extension}, {"compressions", has_compression},
 };
 
 bool needs_is_kind(const char *key)

@@ -16,9 +16,7 @@ static start_function *servers_start;
 static send_function *servers_send;
 static receive_function *servers_receive;
 
-static enum { CHECKING_SLOT,
-              SEEKING_LAST_COMMIT,
-              APPLYING } phase;
+static enum { CHECKING_SLOT, SEEKING_LAST_COMMIT, APPLYING } phase;
 static uint64_t slot_start;
 static uint64_t last_commit; /* where the last commit that was applied here ends at the source; 0: there is none */
 static uint64_t seek_lsn;    /* how far the source has searched for it */

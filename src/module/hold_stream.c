@@ -10,9 +10,7 @@
 #include <string.h>
 #include <sys/param.h>
 
-enum { SLEEP_MAX_MS = 20,
-       KEEPALIVE_MS = 500,
-       ALL_ENTRIES = 0 }; /* instead of the hash of one entry of a cache */
+enum { SLEEP_MAX_MS = 20, KEEPALIVE_MS = 500, ALL_ENTRIES = 0 }; /* instead of the hash of one entry of a cache */
 
 enum { DATA_ROW = 'D' }; /* a type of message */
 

@@ -7,10 +7,12 @@
 
 enum { COPY_DATA = 'd' }; /* the others travel inside this one */
 
-enum { WAL_DATA = 'w',
-       SHORT_WAL_DATA = 'Z', /* our own: short_message.h */
-       KEEPALIVE = 'k',
-       STATUS_UPDATE = 'r' };
+enum {
+    WAL_DATA = 'w',
+    SHORT_WAL_DATA = 'Z', /* our own: short_message.h */
+    KEEPALIVE = 'k',
+    STATUS_UPDATE = 'r'
+};
 
 /* The bytes follow. */
 struct __attribute__((packed)) wal_data {
@@ -25,9 +27,7 @@ struct __attribute__((packed)) keepalive {
 };
 
 /* What pgoutput sends as WAL_DATA. Only a commit has the fields after `kind`. */
-enum { COMMIT = 'C',
-       RELATION = 'R',
-       TYPE = 'Y' };
+enum { COMMIT = 'C', RELATION = 'R', TYPE = 'Y' };
 
 struct __attribute__((packed)) change {
     char type;

@@ -151,9 +151,8 @@ static int copy_own(char **ret_message)
 /* The upstream then counts this standby for no commit, and leaves its slot where it is. */
 static void report_no_position(void *connection, bool wants_reply)
 {
-    struct report report = {.type = STATUS_UPDATE,
-                            .time = htobe64((uint64_t)GetCurrentTimestamp()),
-                            .wants_reply = wants_reply};
+    struct report report = {
+        .type = STATUS_UPDATE, .time = htobe64((uint64_t)GetCurrentTimestamp()), .wants_reply = wants_reply};
 
     servers.send(connection, (const char *)&report, sizeof(report));
 }

@@ -52,9 +52,7 @@ struct magic_block {
 #define MAGIC_LEN_FROM_15(major) ((major) < 18 ? 56 : 72)
 #define MAGIC_LEN(major) ((major) < 15 ? MAGIC_LEN_BEFORE_15(major) : MAGIC_LEN_FROM_15(major))
 
-enum { WAL_PAGE_MIN = 1024,
-       WAL_PAGE_HEADER_MIN = 24,
-       WAL_PAGE_HEADER_MAX = 40 };
+enum { WAL_PAGE_MIN = 1024, WAL_PAGE_HEADER_MIN = 24, WAL_PAGE_HEADER_MAX = 40 };
 
 /* PQcommMethods. From version 14 on it lacks the last two. */
 struct comm_methods {

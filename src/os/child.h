@@ -9,8 +9,7 @@
 #include <stdbool.h>
 #include <uv.h>
 
-enum { PG_ARGV_MAX = 128,
-       PG_OUTPUT_MAX = 1 << 20 };
+enum { PG_ARGV_MAX = 128, PG_OUTPUT_MAX = 1 << 20 };
 
 struct child_options {
     const char *const *argv;  /* NULL-terminated, needed during child_start only */
@@ -35,8 +34,8 @@ struct child_result {
 struct child;
 typedef void (*child_cb)(void *ctx, const struct child_result *result);
 /* Start a program in its own process group. ERR_CHILD with errmsg when it cannot be started. */
-int child_start(uv_loop_t *loop, unsigned *open_handles, const struct child_options *options,
-                child_cb cb, void *ctx, struct child **ret, char *errmsg);
+int child_start(uv_loop_t *loop, unsigned *open_handles, const struct child_options *options, child_cb cb, void *ctx,
+                struct child **ret, char *errmsg);
 /* SIGTERM to its group, SIGKILL two seconds later; the callback comes when it has ended. */
 void child_cancel(struct child *child);
 /* SIGKILL to its group now. */

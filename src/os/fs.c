@@ -304,8 +304,8 @@ static int tree_clear(struct job *job, const char *path, bool links, unsigned de
             errno = ENAMETOOLONG;
             return file_failed(job, "remove", path);
         }
-        rv = tree_remove(job, child, links, depth,
-                         tablespaces || (links && depth == 0 && strcmp(entry, "pg_wal") == 0));
+        rv =
+            tree_remove(job, child, links, depth, tablespaces || (links && depth == 0 && strcmp(entry, "pg_wal") == 0));
     }
     return rv;
 }

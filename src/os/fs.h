@@ -11,8 +11,7 @@
 /* File system helpers. They block, so the event loop must not call them. Those that take a task (struct job) return 0,
  * or job->err with a message. */
 
-enum { PG_PATH_LEN = 1024,
-       FILE_LEN_MAX = 4 << 20 };
+enum { PG_PATH_LEN = 1024, FILE_LEN_MAX = 4 << 20 };
 /* Modes 0600 and 0700 follow the data directory's group access (group_access.h), unless this flag is added. */
 enum { FILE_SECRET = 1 << 16 };
 

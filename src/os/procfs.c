@@ -16,14 +16,14 @@
 #include <unistd.h>
 
 /* Field numbers in /proc/PID/stat. */
-enum { STAT_STATE = 3,
-       STAT_PARENT = 4,
-       STAT_MINFLT = 10, /* three more counts of faults follow */
-       STAT_UTIME = 14,  /* stime, cutime and cstime follow */
-       STAT_START = 22 };
-enum { STAT_LEN = 1024,
-       DESCENDANTS_MAX = 32,
-       WORKERS_MAX = 1024 };
+enum {
+    STAT_STATE = 3,
+    STAT_PARENT = 4,
+    STAT_MINFLT = 10, /* three more counts of faults follow */
+    STAT_UTIME = 14,  /* stime, cutime and cstime follow */
+    STAT_START = 22
+};
+enum { STAT_LEN = 1024, DESCENDANTS_MAX = 32, WORKERS_MAX = 1024 };
 
 /* Reads the thread's file, since the process's own counters include its ended children. Empty if unreadable. */
 static void read_text(int pid, const char *name, char *ret, size_t size)

@@ -16,10 +16,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { POLL_MS = 5,
-       IDLE_MS = 1000,
-       GRACE_MS = 10000,
-       STREAMS = 3 };
+enum { POLL_MS = 5, IDLE_MS = 1000, GRACE_MS = 10000, STREAMS = 3 };
 
 /* Both ways to start take a descriptor for each standard stream, or -1, and return the PID, or -1 with errno. */
 static pid_t start_directly(const struct program *p, const int streams[STREAMS])

@@ -6,8 +6,7 @@
 
 #include <sys/types.h>
 
-enum { CAPTURE_STDOUT = 1 << 1,
-       CAPTURE_STDERR = 1 << 2 };
+enum { CAPTURE_STDOUT = 1 << 1, CAPTURE_STDERR = 1 << 2 };
 
 struct program {
     const char *const *argv;

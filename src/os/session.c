@@ -49,8 +49,7 @@ static const struct pin {
     {"event_triggers", "off", SESSION_SUPERUSER, 17},
 };
 
-void session_options(enum session_kind kind, unsigned major, const char *overrides,
-                     char ret[SESSION_OPTIONS_LEN])
+void session_options(enum session_kind kind, unsigned major, const char *overrides, char ret[SESSION_OPTIONS_LEN])
 {
     size_t len = 0;
 

@@ -22,8 +22,7 @@ enum { SESSION_OPTIONS_LEN = 1024 };
 
 /* The value of libpq's `options` for a server of this major version (0: unknown). `overrides` are
  * further "-c name=value" words that take precedence, or NULL. */
-void session_options(enum session_kind kind, unsigned major, const char *overrides,
-                     char ret[SESSION_OPTIONS_LEN]);
+void session_options(enum session_kind kind, unsigned major, const char *overrides, char ret[SESSION_OPTIONS_LEN]);
 /* The same for the programs that this process starts from now on. Not for a process that has threads. */
 void session_export(enum session_kind kind, unsigned major, const char *overrides);
 /* Appends a query that makes the settings which the options `sent` lack, if any. It trusts no search_path. */

@@ -29,8 +29,7 @@ void sql_param(struct sql_params *p, const char *key, const char *value);
 /* open_handles is counted up and down with the libuv handles in use. NULL when out of memory. */
 struct sql *sql_new(uv_loop_t *loop, unsigned *open_handles);
 /* Connect, resolving the host's name first. 0, or ERR_NOMEM without a callback. */
-int sql_open(struct sql *sql, const struct sql_params *params, uint64_t timeout_ms, sql_cb cb,
-             void *ctx);
+int sql_open(struct sql *sql, const struct sql_params *params, uint64_t timeout_ms, sql_cb cb, void *ctx);
 /* Run a query on an open, idle connection. After an error in the connection only sql_free is left.
  */
 int sql_query(struct sql *sql, const char *text, uint64_t timeout_ms, sql_cb cb, void *ctx);

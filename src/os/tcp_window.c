@@ -14,11 +14,13 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-enum { QUEUE_US = 10000, /* the delay that the download may add on a short link */
-       QUEUE_MAX_MS = 250,
-       SAMPLE_MS = 500, /* a rate over less time would be noise */
-       SEGMENTS_MIN = 8,
-       DESCRIPTORS_MAX = 32 };
+enum {
+    QUEUE_US = 10000, /* the delay that the download may add on a short link */
+    QUEUE_MAX_MS = 250,
+    SAMPLE_MS = 500, /* a rate over less time would be noise */
+    SEGMENTS_MIN = 8,
+    DESCRIPTORS_MAX = 32
+};
 
 /* Enough for the best rate so far, and more. So a rate that only the window limits grows with each sample. */
 static uint64_t window_for_idle_link(const struct tcp_window *w, struct tcp_sample sample)

@@ -14,12 +14,7 @@
 #include <string.h>
 #include <sys/socket.h>
 
-enum { MESSAGES_MAX = 32,
-       TURNS = 3,
-       HEADER_LEN = 9,
-       MEMBERS = 3,
-       STRANGER = 987654,
-       STEP_MS = 61000 };
+enum { MESSAGES_MAX = 32, TURNS = 3, HEADER_LEN = 9, MEMBERS = 3, STRANGER = 987654, STEP_MS = 61000 };
 
 static uint64_t forwarded_id;
 

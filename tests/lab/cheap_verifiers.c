@@ -10,9 +10,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { SALT_BYTES = 16,
-       KEY_BYTES = SHA256_DIGEST_LENGTH,
-       BASE64_BYTES = 2 * KEY_BYTES };
+enum { SALT_BYTES = 16, KEY_BYTES = SHA256_DIGEST_LENGTH, BASE64_BYTES = 2 * KEY_BYTES };
 
 typedef char *encrypt_function(void *conn, const char *password, const char *role, const char *algorithm);
 encrypt_function encrypt_password __asm__("PQencryptPasswordConn");

@@ -14,8 +14,10 @@
 /* The lab cleans the environment and changes the user, so it mounts each test's directory here. */
 #define LAB_DIRECTORY "/tmp/pgquorum-calls"
 
-enum { SLOT_BYTES = 16,     /* of code; no function that calls the hooks is shorter */
-       HEAD_BYTES = 1024 }; /* of the program; they include its build ID */
+enum {
+    SLOT_BYTES = 16, /* of code; no function that calls the hooks is shorter */
+    HEAD_BYTES = 1024
+}; /* of the program; they include its build ID */
 
 extern const unsigned char program_start[] __asm__("__executable_start"), code_end[] __asm__("etext");
 void on_enter(void *function, void *caller) __asm__("__cyg_profile_func_enter");

@@ -11,12 +11,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-enum { HOSTS_MAX = 4,
-       EVENTS_MAX = 4 };
+enum { HOSTS_MAX = 4, EVENTS_MAX = 4 };
 
-enum strictness { STRICT_UNSET,
-                  STRICT_FALSE,
-                  STRICT_TRUE };
+enum strictness { STRICT_UNSET, STRICT_FALSE, STRICT_TRUE };
 
 struct cluster {
     unsigned hosts;

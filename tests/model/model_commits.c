@@ -363,8 +363,7 @@ static void strike(const struct world *before, unsigned depth);
 /* The next event can come after each of the agent's first decisions, within a wait, or once all is calm. */
 static void walk(struct world *w, unsigned depth)
 {
-    enum { DECISIONS = 5,
-           JUMP_MS = 30000 };
+    enum { DECISIONS = 5, JUMP_MS = 30000 };
 
     histories++;
     for (unsigned i = 0; i < DECISIONS; i++) {

@@ -13,8 +13,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { STEPS_PER_NODE = 3,
-       PROCEDURE_MS = 120000 };
+enum { STEPS_PER_NODE = 3, PROCEDURE_MS = 120000 };
 
 void sim_afflict(struct sim_outage *o, struct sim_node *n, enum sim_plight plight)
 {

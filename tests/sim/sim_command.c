@@ -11,8 +11,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-enum { PROPOSAL_MS = 1000,
-       MAX_PAUSE_S = 20 };
+enum { PROPOSAL_MS = 1000, MAX_PAUSE_S = 20 };
 
 /* ---- arguments; NULL: the command line would refuse ---- */
 

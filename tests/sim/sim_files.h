@@ -10,9 +10,11 @@
 struct sim_node;
 struct pg_order;
 
-enum sim_file { SIM_FILE_PRESENT,
-                SIM_FILE_LOST,
-                SIM_FILE_MISSED }; /* and the comparison with the other members has noticed that */
+enum sim_file {
+    SIM_FILE_PRESENT,
+    SIM_FILE_LOST,
+    SIM_FILE_MISSED
+}; /* and the comparison with the other members has noticed that */
 
 struct sim_files { /* of one node */
     bool kept;     /* the file is beside the data directory */

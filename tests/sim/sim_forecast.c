@@ -16,11 +16,7 @@ enum {
     RIVAL_MS = 5000,   /* a candidate waits this long at most for a member that has more WAL */
 };
 
-enum impairment { RECEIVES_NOTHING,
-                  QUERY_FAILS,
-                  NOFAILOVER,
-                  HIGH_PRIORITY,
-                  IMPAIRMENTS };
+enum impairment { RECEIVES_NOTHING, QUERY_FAILS, NOFAILOVER, HIGH_PRIORITY, IMPAIRMENTS };
 
 static uint64_t draw(struct sim *s, uint64_t below)
 {
@@ -78,8 +74,7 @@ static bool any_status(struct sim *s, bool (*matches)(const struct member_status
         unsigned members_nr = n->agent_up ? agent_members(n->agent, members, MEMBERS_MAX) : 0;
 
         for (unsigned i = 0; i < members_nr; i++) {
-            if (members[i].status != NULL && matches(members[i].status) &&
-                strcmp(members[i].state, "unreachable") != 0)
+            if (members[i].status != NULL && matches(members[i].status) && strcmp(members[i].state, "unreachable") != 0)
                 return true;
         }
     }
@@ -158,14 +153,14 @@ void sim_forecast_check(struct sim *s, uint64_t recovery_ms)
     predicted = predicted_by(primary);
     for (struct sim_node *n = s->nodes; n < s->nodes + s->nodes_nr; n++) {
         if (n->agent_up && predicted_by(n) != predicted)
-            sim_fail(s, "L11: %s predicts that %s takes over, and %s predicts %s", primary->name,
-                     name_of(predicted), n->name, name_of(predicted_by(n)));
+            sim_fail(s, "L11: %s predicts that %s takes over, and %s predicts %s", primary->name, name_of(predicted),
+                     n->name, name_of(predicted_by(n)));
     }
     s->stats.situations[predicted != NULL ? SIM_FORECAST_SUCCESSOR : SIM_FORECAST_NOBODY]++;
     sim_note(s, primary, "FAULT power; the forecast is %s", name_of(predicted));
     sim_power_off(primary);
     actual = sim_next_holder(s, recovery_ms + RIVAL_MS);
     if (actual != predicted)
-        sim_fail(s, "L11: %s was predicted to take over from %s, and %s did", name_of(predicted),
-                 primary->name, name_of(actual));
+        sim_fail(s, "L11: %s was predicted to take over from %s, and %s did", name_of(predicted), primary->name,
+                 name_of(actual));
 }

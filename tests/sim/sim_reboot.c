@@ -5,8 +5,10 @@
 #include "pgquorum/base/text.h"
 #include "sim_fault.h"
 
-enum { SHUTDOWN_MS = 1500, /* longer than the cluster takes to end a turn and give the next */
-       AWAY_MS = 4000 };
+enum {
+    SHUTDOWN_MS = 1500, /* longer than the cluster takes to end a turn and give the next */
+    AWAY_MS = 4000
+};
 
 json_t *sim_reboot_arguments(struct sim_node *n)
 {

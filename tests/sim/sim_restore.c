@@ -9,9 +9,7 @@
 #include <inttypes.h>
 #include <string.h>
 
-enum { PROPOSAL_MS = 1000,
-       JOB_MS = 300,
-       CANCEL_MS = 1500 };
+enum { PROPOSAL_MS = 1000, JOB_MS = 300, CANCEL_MS = 1500 };
 
 /* ---- the operator ---- */
 
@@ -341,8 +339,8 @@ void sim_restore_applied(struct sim *s, const struct state *state)
 void sim_restore_order(struct sim_node *n, const struct pg_order *order)
 {
     const struct state *own = dcs_state(n->dcs); /* the checks may not have seen it yet */
-    const struct state_transition *t = own->index > sim_check_index(n->sim) ? &own->transition
-                                                                            : &n->sim->restore.transition;
+    const struct state_transition *t =
+        own->index > sim_check_index(n->sim) ? &own->transition : &n->sim->restore.transition;
     bool replaces = order->kind == PG_ORDER_REWIND || order->kind == PG_ORDER_CLONE;
 
     sim_upgrade_order(n, t, order);

@@ -154,8 +154,7 @@ static bool is_promised(const struct sim *s, const struct sim_node *primary, enu
     if (!needs_standby(primary) || count_standbys(primary) < 2 || s->setup.loss_permille != 0)
         return false;
     return dcs_state(primary->dcs)->safe_defaults && dynconf->sync_node_count == 1 &&
-           s->setup.site_mode == SITES_LABELS &&
-           !(story == RESUME_DELAYED && dynconf->sync_strict);
+           s->setup.site_mode == SITES_LABELS && !(story == RESUME_DELAYED && dynconf->sync_strict);
 }
 
 bool sim_resume_check(struct sim *s, uint64_t recovery_ms)

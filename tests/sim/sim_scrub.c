@@ -7,8 +7,7 @@
 
 #include <string.h>
 
-enum { CHECKPOINT_MS = 60000,
-       STALE_MS = 30000 }; /* no status counts for longer */
+enum { CHECKPOINT_MS = 60000, STALE_MS = 30000 }; /* no status counts for longer */
 
 static const uint64_t return_us = DAMAGE_RETURN_DAYS * UINT64_C(86400000000);
 
@@ -232,8 +231,7 @@ static void check_source(struct sim_node *n, const struct pg_order *order)
 
     for (const struct agent_member *m = members; m < members + nr; m++)
         source = same_text(m->name, order->upstream.name) ? m->status : source;
-    if (source == NULL || sim_status_clean(source) || order->from_leader ||
-        state_sync_has(dcs_state(n->dcs), n->name))
+    if (source == NULL || sim_status_clean(source) || order->from_leader || state_sync_has(dcs_state(n->dcs), n->name))
         return;
     for (const struct agent_member *m = members; m < members + nr; m++) {
         if (!m->self && !m->absent && m->status != NULL && m->status->state == PG_RUNNING && m->status->streaming &&

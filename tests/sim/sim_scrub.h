@@ -13,11 +13,13 @@ struct state;
 struct pg_order;
 struct member_status;
 
-enum sim_pages { SIM_PAGES_CLEAN,
-                 SIM_PAGES_BAD,    /* a base backup fails on it */
-                 SIM_PAGES_COPIED, /* a base backup skips its checksum, as it does if the header shows a high LSN */
-                 SIM_PAGES_READ,   /* like SIM_PAGES_BAD, and a query reads it at once */
-                 SIM_PAGES_NR };
+enum sim_pages {
+    SIM_PAGES_CLEAN,
+    SIM_PAGES_BAD,    /* a base backup fails on it */
+    SIM_PAGES_COPIED, /* a base backup skips its checksum, as it does if the header shows a high LSN */
+    SIM_PAGES_READ,   /* like SIM_PAGES_BAD, and a query reads it at once */
+    SIM_PAGES_NR
+};
 
 struct sim_damage { /* of one node */
     struct damage_record record;

@@ -27,18 +27,14 @@ unsigned sim_site_nodes(const struct sim_setup *setup, unsigned node)
 {
     unsigned bit = 1u << node;
 
-    return setup->east & bit ? setup->east : setup->west & bit ? setup->west
-                                         : setup->north & bit  ? setup->north
-                                                               : bit;
+    return setup->east & bit ? setup->east : setup->west & bit ? setup->west : setup->north & bit ? setup->north : bit;
 }
 
 const char *sim_site_name(const struct sim_setup *setup, unsigned node)
 {
     unsigned bit = 1u << node;
 
-    return setup->east & bit ? "east" : setup->west & bit ? "west"
-                                    : setup->north & bit  ? "north"
-                                                          : "";
+    return setup->east & bit ? "east" : setup->west & bit ? "west" : setup->north & bit ? "north" : "";
 }
 
 unsigned sim_site_latency_ms(const struct sim_setup *setup, unsigned from, unsigned to)

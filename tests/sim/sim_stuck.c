@@ -26,11 +26,9 @@ static void misbehave(struct sim_node *n, enum sim_pg_fault fault)
 
 void sim_stuck_check(struct sim *s, uint64_t recovery_ms, unsigned dispensable)
 {
-    static const enum sim_pg_fault faults[] = {SIM_PG_NEVER_OPENS, SIM_PG_QUERY_FAILS,
-                                               SIM_PG_REPLAY_STALLS, SIM_PG_PROMOTE_HANGS,
-                                               SIM_PG_FREEZE_ALL};
-    enum sim_pg_fault fault =
-        faults[sim_draw(s, SIM_STREAM_FAULT, sizeof(faults) / sizeof(faults[0]))];
+    static const enum sim_pg_fault faults[] = {SIM_PG_NEVER_OPENS, SIM_PG_QUERY_FAILS, SIM_PG_REPLAY_STALLS,
+                                               SIM_PG_PROMOTE_HANGS, SIM_PG_FREEZE_ALL};
+    enum sim_pg_fault fault = faults[sim_draw(s, SIM_STREAM_FAULT, sizeof(faults) / sizeof(faults[0]))];
     bool before_election = sim_draw(s, SIM_STREAM_FAULT, 3) == 0;
     struct sim_node *primary = sim_primary(s);
     struct sim_node *victim = sim_candidate(s);
@@ -48,7 +46,7 @@ void sim_stuck_check(struct sim *s, uint64_t recovery_ms, unsigned dispensable)
         return;
     misbehave(victim, fault);
     if (!sim_until(s, end_ms - s->world.now_ms, sim_writable) && (dispensable >> victim->index & 1))
-        sim_fail(s, "L10: no writable primary %" PRIu64 " ms after the loss of %s; %s (%s): %s",
-                 bound_ms, primary->name, victim->name, sim_pg_fault_name(fault),
+        sim_fail(s, "L10: no writable primary %" PRIu64 " ms after the loss of %s; %s (%s): %s", bound_ms,
+                 primary->name, victim->name, sim_pg_fault_name(fault),
                  victim->agent_up ? agent_reason(victim->agent) : "no agent");
 }

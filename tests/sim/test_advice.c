@@ -15,9 +15,7 @@
 
 #include <cmocka.h>
 
-enum { LONG_MS = 120000,
-       STORIES = 60,
-       LAGGING_MS = 1500 };
+enum { LONG_MS = 120000, STORIES = 60, LAGGING_MS = 1500 };
 
 static struct sim sim;
 static struct sim_outage outage;
@@ -91,8 +89,7 @@ static void test_any_plights(void **state)
     static const enum sync_mode modes[] = {SYNC_OFF, SYNC_QUORUM, SYNC_OFF, SYNC_ON};
     const char *only = getenv("ADVICE_SEED"), *many = getenv("ADVICE_SEEDS");
     uint64_t first = only != NULL ? strtoull(only, NULL, 10) : 1;
-    uint64_t last = only != NULL ? first : many != NULL ? strtoull(many, NULL, 10)
-                                                        : effort(STORIES);
+    uint64_t last = only != NULL ? first : many != NULL ? strtoull(many, NULL, 10) : effort(STORIES);
 
     (void)state;
     for (uint64_t seed = first; seed <= last; seed++) {

@@ -10,8 +10,7 @@
 
 #include <cmocka.h>
 
-enum { LINK_KB_S = 1000,
-       LONG_MS = 600000 };
+enum { LINK_KB_S = 1000, LONG_MS = 600000 };
 
 static struct sim sim;
 static struct sim_node *primary;

@@ -11,8 +11,7 @@
 
 /* Command format 2 enters the log only when every member has recorded that it knows it. */
 
-enum { MINUTE = 60000,
-       SNAPSHOT_VERSION_AT = 4 };
+enum { MINUTE = 60000, SNAPSHOT_VERSION_AT = 4 };
 
 static struct sim world;
 

@@ -17,10 +17,12 @@
  * the number of decisions must not grow at all; messages may. The bytes are only shown: they grow a little faster,
  * since each status lists the slots of all members. */
 
-enum { MINUTE = 60000,
-       VOTERS = 7,
-       SEEDS = 6, /* the messages of one change vary by a fifth */
-       WINDOW_MS = 1000 };
+enum {
+    MINUTE = 60000,
+    VOTERS = 7,
+    SEEDS = 6, /* the messages of one change vary by a fifth */
+    WINDOW_MS = 1000
+};
 
 struct work_done {
     uint64_t decisions, messages, bytes, entries;

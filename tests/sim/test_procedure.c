@@ -16,9 +16,7 @@
 
 #include <cmocka.h>
 
-enum { LONG_MS = 400000,
-       NODES = 3,
-       CHANGES = 10 /* of the record, from the start of a rolling restart to its end */ };
+enum { LONG_MS = 400000, NODES = 3, CHANGES = 10 /* of the record, from the start of a rolling restart to its end */ };
 
 static struct sim sim;
 static uint64_t lives[NODES], version, first_epoch;
@@ -215,11 +213,7 @@ static void test_cancel_at_every_step(void **state)
     }
 }
 
-enum loss { LOSS_AGENT,
-            LOSS_HOST,
-            LOSS_HOST_FOR_LONG,
-            LOSS_ALL_HOSTS,
-            LOSSES };
+enum loss { LOSS_AGENT, LOSS_HOST, LOSS_HOST_FOR_LONG, LOSS_ALL_HOSTS, LOSSES };
 
 static void lose(struct sim_node *n, enum loss loss)
 {

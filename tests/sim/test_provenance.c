@@ -13,8 +13,7 @@
 
 #include <cmocka.h>
 
-enum { SOON_MS = 20000,
-       LONG_MS = 120000 };
+enum { SOON_MS = 20000, LONG_MS = 120000 };
 
 static struct sim sim;
 static struct sim_node *primary, *standby, *third;

@@ -12,9 +12,7 @@
 
 #include <cmocka.h>
 
-enum { LONG_MS = 400000,
-       TICK_MS = 100,
-       HOUR_S = 3600 };
+enum { LONG_MS = 400000, TICK_MS = 100, HOUR_S = 3600 };
 
 #define QUORUM "{\"synchronous_mode\": \"quorum\"}"
 
@@ -217,8 +215,14 @@ static int64_t opened(const char *window, int64_t now_s)
 
 static void test_when_the_window_is_open(void **state)
 {
-    static const char *const wrong[] = {"\"\"", "true", "\"Sun\"", "\"03:00\"", "\"03:00-03:00\"", "\"03:00-24:00\"",
-                                        "\"Mon-Fri 03:00-05:00\"", "\"03:00-05:00 CET\""};
+    static const char *const wrong[] = {"\"\"",
+                                        "true",
+                                        "\"Sun\"",
+                                        "\"03:00\"",
+                                        "\"03:00-03:00\"",
+                                        "\"03:00-24:00\"",
+                                        "\"Mon-Fri 03:00-05:00\"",
+                                        "\"03:00-05:00 CET\""};
 
     (void)state;
     assert_int_equal(opened("null", 0), -1);

@@ -11,8 +11,7 @@
 
 #include <cmocka.h>
 
-enum { LONG_MS = 240000,
-       SEEDS = 4 };
+enum { LONG_MS = 240000, SEEDS = 4 };
 
 static struct sim sim;
 

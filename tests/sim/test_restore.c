@@ -15,17 +15,9 @@
 
 #include <cmocka.h>
 
-enum { LONG_MS = 900000,
-       ROUND_MS = 50,
-       STORIES = 60 };
+enum { LONG_MS = 900000, ROUND_MS = 50, STORIES = 60 };
 
-enum shape { STANDBY,
-             FIVE_MEMBERS,
-             WITH_WITNESS,
-             SINGLE,
-             SINGLE_IN_PLACE,
-             NO_PRIMARY,
-             SHAPES };
+enum shape { STANDBY, FIVE_MEMBERS, WITH_WITNESS, SINGLE, SINGLE_IN_PLACE, NO_PRIMARY, SHAPES };
 
 static struct sim sim;
 static struct story {
@@ -415,8 +407,7 @@ static void test_loss_at_any_step(void **state)
 {
     const char *seeds = getenv("RESTORE_SEEDS"), *one = getenv("RESTORE_SEED");
     uint64_t first = one != NULL ? strtoull(one, NULL, 10) : 1;
-    uint64_t last = one != NULL ? first : seeds != NULL ? strtoull(seeds, NULL, 10)
-                                                        : effort(STORIES);
+    uint64_t last = one != NULL ? first : seeds != NULL ? strtoull(seeds, NULL, 10) : effort(STORIES);
 
     (void)state;
     for (uint64_t seed = first; seed <= last; seed++) {

@@ -28,14 +28,8 @@ struct topology {
 };
 
 static const struct topology topologies[] = {
-    {"..", SITES_LABELS, 1},
-    {"ew", SITES_STANDBY, 1},
-    {"eeww", SITES_STANDBY, 2},
-    {"eeewww", SITES_STANDBY, 3},
-    {"...", SITES_LABELS, 0},
-    {"..-", SITES_LABELS, 0},
-    {".....", SITES_LABELS, 0},
-    {"eeww-", SITES_SYNCHRONOUS, 0},
+    {"..", SITES_LABELS, 1},  {"ew", SITES_STANDBY, 1}, {"eeww", SITES_STANDBY, 2}, {"eeewww", SITES_STANDBY, 3},
+    {"...", SITES_LABELS, 0}, {"..-", SITES_LABELS, 0}, {".....", SITES_LABELS, 0}, {"eeww-", SITES_SYNCHRONOUS, 0},
 };
 
 static struct sim sim;

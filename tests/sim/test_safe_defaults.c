@@ -13,8 +13,7 @@
 
 #include <cmocka.h>
 
-enum { SETTLE_MS = 8000,
-       MINUTE = 60000 };
+enum { SETTLE_MS = 8000, MINUTE = 60000 };
 
 static struct sim sim;
 

@@ -15,11 +15,7 @@
 
 #include <cmocka.h>
 
-enum { NODES = 3,
-       SETTLE_MS = 3000,
-       LONG_MS = 400000,
-       HOUR_S = 3600,
-       DAY_S = 24 * HOUR_S };
+enum { NODES = 3, SETTLE_MS = 3000, LONG_MS = 400000, HOUR_S = 3600, DAY_S = 24 * HOUR_S };
 
 static const struct layout {
     bool witness;

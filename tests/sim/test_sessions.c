@@ -15,9 +15,7 @@
 
 #include <cmocka.h>
 
-enum { NODES = 3,
-       WAIT_S = 40,
-       TICK_MS = 250 };
+enum { NODES = 3, WAIT_S = 40, TICK_MS = 250 };
 
 #define ON "{\"session_switchover\": true, \"synchronous_mode\": \"quorum\"}"
 

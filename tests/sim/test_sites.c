@@ -18,10 +18,12 @@
 
 #include <cmocka.h>
 
-enum { LINK_MS = 25, /* each way */
-       SETTLE_MS = 8000,
-       FAILOVER_MS = 20000,
-       END_MS = 400000 };
+enum {
+    LINK_MS = 25, /* each way */
+    SETTLE_MS = 8000,
+    FAILOVER_MS = 20000,
+    END_MS = 400000
+};
 
 static struct sim sim;
 static bool two_sites;    /* each step checks that both sites have every acknowledged commit (S82) */
@@ -490,9 +492,7 @@ static void test_refused(void **unused)
 static void test_fault_at_each_step(void **unused)
 {
     static const char *const steps[] = {"synchronize", "switch", "votes"};
-    enum { CANCEL = 5,
-           LINK,
-           FAULTS };
+    enum { CANCEL = 5, LINK, FAULTS };
 
     (void)unused;
     for (unsigned seed = 0; seed < effort(3 * FAULTS * 4); seed++) {

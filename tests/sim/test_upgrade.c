@@ -16,19 +16,23 @@
 
 #include <cmocka.h>
 
-enum { LONG_MS = 900000,
-       ROUND_MS = 50,
-       MAX_PAUSE_S = 20,
-       MISSED_MS = 4500, /* the others miss a silent member by then */
-       MOMENT_MS = 7000, /* and still wait for it */
-       STORIES = 40 };
+enum {
+    LONG_MS = 900000,
+    ROUND_MS = 50,
+    MAX_PAUSE_S = 20,
+    MISSED_MS = 4500, /* the others miss a silent member by then */
+    MOMENT_MS = 7000, /* and still wait for it */
+    STORIES = 40
+};
 
-enum shape { THREE,
-             FIVE,
-             TWO_WITH_KEEPER, /* these two have a witness */
-             TWO_WITH_STANDBY,
-             SINGLE,
-             SHAPES };
+enum shape {
+    THREE,
+    FIVE,
+    TWO_WITH_KEEPER, /* these two have a witness */
+    TWO_WITH_STANDBY,
+    SINGLE,
+    SHAPES
+};
 
 static struct sim sim;
 static struct story {
@@ -803,8 +807,7 @@ static void test_loss_at_any_step(void **state)
 {
     const char *seeds = getenv("UPGRADE_SEEDS"), *one = getenv("UPGRADE_SEED");
     uint64_t first = one != NULL ? strtoull(one, NULL, 10) : 1;
-    uint64_t last = one != NULL ? first : seeds != NULL ? strtoull(seeds, NULL, 10)
-                                                        : effort(STORIES);
+    uint64_t last = one != NULL ? first : seeds != NULL ? strtoull(seeds, NULL, 10) : effort(STORIES);
 
     (void)state;
     for (uint64_t seed = first; seed <= last; seed++) {

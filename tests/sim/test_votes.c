@@ -14,9 +14,7 @@
 
 #include <cmocka.h>
 
-enum { LONG_MS = 120000,
-       FAULT_MS = 8000,
-       LINK_MS = 25 };
+enum { LONG_MS = 120000, FAULT_MS = 8000, LINK_MS = 25 };
 
 #define TWO_HOSTS ".."
 
@@ -249,13 +247,7 @@ static bool move_until_step(struct sim_node *to, unsigned step)
     return step == 0;
 }
 
-enum strike { LOSE_OLD,
-              LOSE_NEW,
-              CUT_LINK,
-              KILL_RAFT_LEADER,
-              STOP_OLD,
-              STOP_NEW,
-              STRIKES };
+enum strike { LOSE_OLD, LOSE_NEW, CUT_LINK, KILL_RAFT_LEADER, STOP_OLD, STOP_NEW, STRIKES };
 
 static void strike(enum strike kind, const struct sim_node *old, const struct sim_node *next)
 {
@@ -393,9 +385,9 @@ static void test_both_hosts_vote_only_for_a_moment(void **state)
 /* The simulator's invariants hold through many moves that overtake each other. */
 static void test_random_faults(void **state)
 {
-    static const enum sim_fault kinds[] = {SIM_FAULT_POWER, SIM_FAULT_KILL_AGENT, SIM_FAULT_STOP_AGENT,
-                                           SIM_FAULT_KILL_POSTGRES, SIM_FAULT_FREEZE, SIM_FAULT_ISOLATE,
-                                           SIM_FAULT_MUTE, SIM_FAULT_DISK_STALL};
+    static const enum sim_fault kinds[] = {SIM_FAULT_POWER,         SIM_FAULT_KILL_AGENT, SIM_FAULT_STOP_AGENT,
+                                           SIM_FAULT_KILL_POSTGRES, SIM_FAULT_FREEZE,     SIM_FAULT_ISOLATE,
+                                           SIM_FAULT_MUTE,          SIM_FAULT_DISK_STALL};
     static const char *const layouts[] = {TWO_HOSTS, "eeww", TWO_HOSTS, "eeww-"};
 
     (void)state;

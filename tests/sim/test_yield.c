@@ -11,9 +11,7 @@
 
 #include <cmocka.h>
 
-enum { ELECTION_MS = 8000,
-       YIELD_MS = 14000,
-       LONG_MS = 40000 };
+enum { ELECTION_MS = 8000, YIELD_MS = 14000, LONG_MS = 40000 };
 
 static const char *const modes[] = {
     "{\"maximum_lag_on_failover\": 1000000}", /* asynchronous */

@@ -139,14 +139,18 @@ static void test_what_cannot_be_copied_is_refused(void **state)
 
 static void test_a_rule_is_repeated_for_each_host(void **state)
 {
-    static const char *const urls[] = {
-        "postgres://10.0.0.1:5432/postgres", "postgres://10.0.0.1:5433/postgres", "" /* a witness */,
-        "postgres://[fd00::2]:5432/postgres", "postgres://all:5432/postgres", "postgres://.example.org:5432/postgres",
-        "postgres://a trust #:5432/postgres", "postgres://0:5432/postgres"};
+    static const char *const urls[] = {"postgres://10.0.0.1:5432/postgres",
+                                       "postgres://10.0.0.1:5433/postgres",
+                                       "" /* a witness */,
+                                       "postgres://[fd00::2]:5432/postgres",
+                                       "postgres://all:5432/postgres",
+                                       "postgres://.example.org:5432/postgres",
+                                       "postgres://a trust #:5432/postgres",
+                                       "postgres://0:5432/postgres"};
     struct state *cluster = calloc(1, sizeof(*cluster));
-    json_t *hosts, *rules = json_pack("[s, s, s]", "host all all {members} md5",
-                                      "host all \"a {members} b\" ::1/128 md5",
-                                      "local all all peer # not {members} here");
+    json_t *hosts,
+        *rules = json_pack("[s, s, s]", "host all all {members} md5", "host all \"a {members} b\" ::1/128 md5",
+                           "local all all peer # not {members} here");
 
     (void)state;
     assert_non_null(cluster);

@@ -83,9 +83,8 @@ static void test_history_of_a_restore_names_the_real_parent(void **state)
 
 static void test_the_branch_that_led_at_a_time(void **state)
 {
-    json_t *files = json_pack("{s:s, s:s, s:s, s:s}", "00000002.history", "1\t0/300" FAILOVER,
-                              "00000003.history", "1\t0/200" RESTORE(2, 1000),
-                              "00000004.history", "1\t0/100" RESTORE(3, 2000),
+    json_t *files = json_pack("{s:s, s:s, s:s, s:s}", "00000002.history", "1\t0/300" FAILOVER, "00000003.history",
+                              "1\t0/200" RESTORE(2, 1000), "00000004.history", "1\t0/100" RESTORE(3, 2000),
                               "00000006.history", "1\t0/100" RESTORE(3, 2000) "\n4\t0/180" FAILOVER);
 
     (void)state;

@@ -57,11 +57,11 @@ static void log_statement(const char *const lines[2])
 static void sample(const struct story *story)
 {
     json_t *database = json_pack("{s:s, s:s}", "name", "shop", "owner", "shop");
-    json_auto_t *answer = json_pack(
-        "{s:b, s:b, s:s, s:s, s:o, s:[o], s:[{s:s, s:i}, {s:s, s:i, s:b}]}", "primary", !server.standby, "committed",
-        story->writes, "prefix", server.prefix, "destination", server.destination, "rules",
-        json_sprintf("%d", server.rules), "databases", database, "roles", "name", "shop", "version",
-        server.shop_version, "name", "former", "version", server.shop_version, "retired", true);
+    json_auto_t *answer =
+        json_pack("{s:b, s:b, s:s, s:s, s:o, s:[o], s:[{s:s, s:i}, {s:s, s:i, s:b}]}", "primary", !server.standby,
+                  "committed", story->writes, "prefix", server.prefix, "destination", server.destination, "rules",
+                  json_sprintf("%d", server.rules), "databases", database, "roles", "name", "shop", "version",
+                  server.shop_version, "name", "former", "version", server.shop_version, "retired", true);
 
     json_add(answer, "day", json_integer(20000 + (json_int_t)(server.now_ms / 86400000)));
     json_add_true(database, "committed", story->commits_slowly);

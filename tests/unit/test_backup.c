@@ -17,9 +17,7 @@
 #define CONFIG "{\"backup\": " SECTION "}"
 #define SERVING "\"running\": true, \"progress\": \"serving /data\", \"serves\": \"/data\""
 
-enum { MEMBERS = 3,
-       HOUR_S = 3600,
-       SUNDAY_S = 1798329600 }; /* 2026-12-27 00:00 UTC */
+enum { MEMBERS = 3, HOUR_S = 3600, SUNDAY_S = 1798329600 }; /* 2026-12-27 00:00 UTC */
 
 static const char *const names[MEMBERS] = {"n0", "n1", "n2"};
 static struct state state;

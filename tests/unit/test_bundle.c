@@ -21,9 +21,7 @@
 #define NEW_SEGMENT "/pg_wal/000000010000000000000002"
 #define NEW "primary/data.upgrade/data"
 
-enum { PAGE = 8192,
-       OLD_ID = 15,
-       NEW_ID = 17 };
+enum { PAGE = 8192, OLD_ID = 15, NEW_ID = 17 };
 
 static char root[64];
 static struct job io;
@@ -283,8 +281,8 @@ static void test_any_damage_is_noticed(void **state)
 
 static void test_paths_stay_in_the_new_data(void **state)
 {
-    static const char *const paths[] = {"", "/tmp/x", "../x", "base/../../x", "postgresql.auto.conf", "based",
-                                        "pg_tblspc/7/PG_15_1/5/1"};
+    static const char *const paths[] = {
+        "", "/tmp/x", "../x", "base/../../x", "postgresql.auto.conf", "based", "pg_tblspc/7/PG_15_1/5/1"};
 
     (void)state;
     for (size_t i = 0; i < sizeof(paths) / sizeof(paths[0]); i++) {

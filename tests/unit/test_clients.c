@@ -28,9 +28,9 @@ static void sample_for(const json_t *sample, unsigned seconds)
 /* `blocker` NULL: it does not wait. */
 static json_t *add_session(json_t *sample, const char *pid, const char *blocker)
 {
-    json_t *session = json_pack("{s:i, s:s?, s:s, s:s, s:s, s:s}", "pid", (int)strtol(pid, NULL, 10),
-                                "blocker", blocker, "type", "client backend", "role", "shop", "state", "active",
-                                "transaction", "1");
+    json_t *session =
+        json_pack("{s:i, s:s?, s:s, s:s, s:s, s:s}", "pid", (int)strtol(pid, NULL, 10), "blocker", blocker, "type",
+                  "client backend", "role", "shop", "state", "active", "transaction", "1");
 
     json_add(session, "statement", json_sprintf("SELECT pg_terminate_backend(%s)", pid));
     json_object_set_new(json_object_get(sample, "sessions"), pid, session);

@@ -12,8 +12,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { MESSAGE_LEN = 600000, /* pgBackRest's list of a bundle with 2,500 files */
-       RATE = 1 << 20 };
+enum {
+    MESSAGE_LEN = 600000, /* pgBackRest's list of a bundle with 2,500 files */
+    RATE = 1 << 20
+};
 
 static char message[MESSAGE_LEN];
 static volatile sig_atomic_t continued;

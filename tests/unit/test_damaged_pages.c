@@ -7,8 +7,7 @@
 #include "pgquorum/pgdata/pages.h"
 #include "pgquorum/pgdata/pgparse.h"
 
-enum { PAGE = 8192,
-       SECTOR = 512 };
+enum { PAGE = 8192, SECTOR = 512 };
 
 static const uint64_t day_us = UINT64_C(86400000000);
 
@@ -95,9 +94,17 @@ static void test_an_older_version_of_a_page(void **state)
 
 static void test_names_of_files(void **state)
 {
-    static const char *const others[] = {"", "base/5/", "base/5/t3_16384", "base/5/PG_VERSION", "base/5/1.",
-                                         "base/5/1/../2", "base/5/4294967296", "base/pgsql_tmp/1", "global/pg_control",
-                                         "pg_tblspc/7/PG_14_202107181/5/1", "base/5/1_x"};
+    static const char *const others[] = {"",
+                                         "base/5/",
+                                         "base/5/t3_16384",
+                                         "base/5/PG_VERSION",
+                                         "base/5/1.",
+                                         "base/5/1/../2",
+                                         "base/5/4294967296",
+                                         "base/pgsql_tmp/1",
+                                         "global/pg_control",
+                                         "pg_tblspc/7/PG_14_202107181/5/1",
+                                         "base/5/1_x"};
     struct relation_path p;
 
     (void)state;
@@ -178,8 +185,7 @@ static void test_each_report_counts_once(void **state)
     for (unsigned kind = 0; kind < 3; kind++) {
         begin();
         for (unsigned nth = 1; nth <= 2; nth++) {
-            news.failure = kind != 0 ? "" : nth == 1 ? "at noon"
-                                                     : "at night";
+            news.failure = kind != 0 ? "" : nth == 1 ? "at noon" : "at night";
             news.backup = kind == 1 ? nth : 0;
             news.clone = kind == 2 ? nth : 0;
             assert_int_equal(advance(), DAMAGE_SUSPECTED);

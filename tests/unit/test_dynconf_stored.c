@@ -92,8 +92,8 @@ static void test_what_is_used_instead(void **unused)
 static bool costs_only_itself(const char *key, json_t *value)
 {
     const char *dot = strchr(key, '.');
-    json_auto_t *document = dot == NULL ? json_pack("{s:O}", key, value)
-                                        : json_pack("{s#:{s:O}}", key, (int)(dot - key), dot + 1, value);
+    json_auto_t *document =
+        dot == NULL ? json_pack("{s:O}", key, value) : json_pack("{s#:{s:O}}", key, (int)(dot - key), dot + 1, value);
     text_auto *text = NULL;
     struct dynconf d = {0};
     bool refused;

@@ -236,9 +236,8 @@ static void test_an_awaited_standby_does_not_pause_for_long(void **state)
     assert_true(ha_look_ms(&s.pg, 10000) < EXPECTED_QUIET_MS);
 
     s.pg.receiver_streaming = false;
-    s.v.fork_gate = (struct fork_gate){.phase = FORK_GATE_CLOSED,
-                                       .closed_ms = s.v.now_ms - 30000,
-                                       .compared_ms = s.v.now_ms - EXPECTED_QUIET_MS / 2};
+    s.v.fork_gate = (struct fork_gate){
+        .phase = FORK_GATE_CLOSED, .closed_ms = s.v.now_ms - 30000, .compared_ms = s.v.now_ms - EXPECTED_QUIET_MS / 2};
     s.v.sync.member = false;
     assert_int_not_equal(decide(&s).role, HA_CHECK_DIVERGENCE);
     s.v.sync.member = true;

@@ -503,8 +503,8 @@ static void what_the_alerts_judged(void **state)
     t->s[2].role = ROLE_PRIMARY;
     t->state.slots = &slot;
     t->state.slots_nr = 1;
-    t->local.changes = json_pack("[{s:s, s:s, s:s}]", "cause", "crash", "to", "n0",
-                                 "time", "2027-01-15T07:51:00+00:00");
+    t->local.changes =
+        json_pack("[{s:s, s:s, s:s}]", "cause", "crash", "to", "n0", "time", "2027-01-15T07:51:00+00:00");
     lasts(t, 120);
     expect(t, "replication_lag", "n1", FINDING_RISK, "299 MB");
     expect(t, "second_primary", "n2", FINDING_WRONG, "n0 holds the leader lock");

@@ -118,10 +118,8 @@ static void test_the_other_phases_need_their_command(void **unused)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(test_only_later_promotions_count),
-        TEST(test_a_promotion_that_may_have_lost_rows),
-        TEST(test_a_promotion_without_its_record),
-        TEST(test_a_restored_copy_in_any_phase),
+        TEST(test_only_later_promotions_count),         TEST(test_a_promotion_that_may_have_lost_rows),
+        TEST(test_a_promotion_without_its_record),      TEST(test_a_restored_copy_in_any_phase),
         TEST(test_the_other_phases_need_their_command),
     };
 

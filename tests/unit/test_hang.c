@@ -123,12 +123,9 @@ static void test_kill_loses_nothing(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test_setup(test_hung_primary, setup),
-        cmocka_unit_test_setup(test_overload, setup),
-        cmocka_unit_test_setup(test_shared_freeze, setup),
-        cmocka_unit_test_setup(test_left_alone, setup),
-        cmocka_unit_test_setup(test_stop, setup),
-        cmocka_unit_test_setup(test_kill_loses_nothing, setup),
+        cmocka_unit_test_setup(test_hung_primary, setup),  cmocka_unit_test_setup(test_overload, setup),
+        cmocka_unit_test_setup(test_shared_freeze, setup), cmocka_unit_test_setup(test_left_alone, setup),
+        cmocka_unit_test_setup(test_stop, setup),          cmocka_unit_test_setup(test_kill_loses_nothing, setup),
     };
 
     if (argc > 1)

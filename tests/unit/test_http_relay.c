@@ -90,8 +90,8 @@ static void begin(struct client *c, const char *request, const char *base)
     *c = (struct client){.fd = api_socket_connect(f.directory)};
     assert_true(c->fd >= 0);
     buf_init(&c->in, 65536);
-    snprintf(text, sizeof(text), "%s?a=b HTTP/1.1\r\n%s: %s\r\nIf-Match: 7\r\nContent-Length: 2\r\n\r\n{}",
-             request, API_SOCKET_MEMBER_HEADER, base);
+    snprintf(text, sizeof(text), "%s?a=b HTTP/1.1\r\n%s: %s\r\nIf-Match: 7\r\nContent-Length: 2\r\n\r\n{}", request,
+             API_SOCKET_MEMBER_HEADER, base);
     client_say(&f.rig, c, text);
 }
 

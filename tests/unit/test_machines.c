@@ -580,9 +580,7 @@ static void test_restart_decisions(void **state)
     assert_int_equal(restart_decide(&s.v, &o, &self, false, &plan), RESTART_DROP_STALE);
 }
 
-enum passage { HELD,
-               ANONYMOUS,
-               NAMED };
+enum passage { HELD, ANONYMOUS, NAMED };
 
 static enum passage gate_passage(void)
 {

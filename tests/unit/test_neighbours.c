@@ -27,9 +27,7 @@
 #define MARKER "marker"
 
 static char root[] = "/tmp/pgquorum-neighbours-XXXXXX";
-static enum { DISK_FREE,
-              DISK_LOW,
-              DISK_UNKNOWN } disk;
+static enum { DISK_FREE, DISK_LOW, DISK_UNKNOWN } disk;
 
 int real_statvfs(const char *path, struct statvfs *ret) __asm__("__real_statvfs");
 int fake_statvfs(const char *path, struct statvfs *ret) __asm__("__wrap_statvfs");
@@ -309,9 +307,9 @@ static bool frees_without(const json_t *host, const char *uncompared)
 
 static void old_data_waits_for_the_members_that_follow_closely(void **state)
 {
-    json_auto_t *host = json_pack("{s:{}, s:[{s:s, s:b, s:b}, {s:s}, {s:s, s:b}]}", "leader", "others", "name",
-                                  "primary", "leads", true, "trails", true, "name", "close", "name", "delayed",
-                                  "trails", true);
+    json_auto_t *host =
+        json_pack("{s:{}, s:[{s:s, s:b, s:b}, {s:s}, {s:s, s:b}]}", "leader", "others", "name", "primary", "leads",
+                  true, "trails", true, "name", "close", "name", "delayed", "trails", true);
 
     (void)state;
     assert_true(frees_without(host, "delayed"));

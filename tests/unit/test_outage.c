@@ -11,8 +11,7 @@
 
 #include <cmocka.h>
 
-enum { MEMBERS = 4,
-       MB = 1 << 20 };
+enum { MEMBERS = 4, MB = 1 << 20 };
 
 static struct forecast f;
 static struct scene scene;

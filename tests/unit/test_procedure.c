@@ -53,8 +53,7 @@ static int teardown(void **unused)
 
 static int apply_at(uint64_t version, const struct state_procedure *record)
 {
-    struct command c = {.type = COMMAND_PROCEDURE,
-                        .procedure = {.expected_version = version, .record = *record}};
+    struct command c = {.type = COMMAND_PROCEDURE, .procedure = {.expected_version = version, .record = *record}};
     struct state_result result;
     struct buf bytes;
 

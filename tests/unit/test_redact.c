@@ -29,24 +29,39 @@ static void expect_gone(const char *text, bool sql)
 
 static void test_secrets_go(void **state)
 {
-    static const char *const anywhere[] = {
-        "a known-XYZ b", "host=a password=XYZ", "password = 'a XYZ'", " \"password\": \"XYZ\",", "PGPASSWORD=XYZ psql",
-        "AWS_SECRET_ACCESS_KEY=XYZ aws", "x --repo1-cipher-pass XYZ", "postgresql://u:XYZ@host/db",
-        "https://chat.example/services/T1/XYZ", "Authorization: Bearer XYZ", " \"archive_command\": \"curl -u a:XYZ\"",
-        "SCRAM-SHA-256$4096:XYZ", "\"s3_key\": \"XYZ\"", "parameter \"pgrst.jwt_secret\" changed to \"XYZ\"",
-        "\"parameter \"\"app.salt\"\" changed to \"\"XYZ\"\"\"", "parameter \\\"app.salt\\\" changed to \\\"XYZ\\\"",
-        "invalid value for parameter \"app.salt\": \"XYZ\""};
-    static const char *const in_sql[] = {
-        AT "STATEMENT:  alter role a password 'XYZ'", AT "LOG:  statement: ALTER ROLE a PASSWORD'XYZ'",
-        AT "STATEMENT:  alter role a password aXYZ", AT "STATEMENT:  alter role a password\n\t\"XYZ\"",
-        AT "ERROR:  syntax error at or near \"XYZ\"", AT "LOG:  statement: select f(E'XYZ')",
-        AT "LOG:  statement: do $a$ begin\n\tLOG:  XYZ\n\tend $a$", AT "DETAIL:  parameters: $1 = 'XYZ'",
-        AT "STATEMENT:  select 'a\nXYZ'", AT "DETAIL:  The failed archive command was: curl -u a:XYZ",
-        AT "LOG:  parameter \"archive_command\" changed to \"curl -u a:XYZ\"",
-        "2030-01-01T00:00:00+0000 h pgquorum[1]: " AT "STATEMENT:  select '\n"
-        "2030-01-01T00:00:00+0000 h pgquorum[1]: \tXYZ'",
-        AT "STATEMENT:  select '\n2030-01-01T00:00:00+0000 h pgquorum[1]:         XYZ'",
-        "\tof a message that was cut: XYZ\n\tXYZ\n" AT "LOG:  known"};
+    static const char *const anywhere[] = {"a known-XYZ b",
+                                           "host=a password=XYZ",
+                                           "password = 'a XYZ'",
+                                           " \"password\": \"XYZ\",",
+                                           "PGPASSWORD=XYZ psql",
+                                           "AWS_SECRET_ACCESS_KEY=XYZ aws",
+                                           "x --repo1-cipher-pass XYZ",
+                                           "postgresql://u:XYZ@host/db",
+                                           "https://chat.example/services/T1/XYZ",
+                                           "Authorization: Bearer XYZ",
+                                           " \"archive_command\": \"curl -u a:XYZ\"",
+                                           "SCRAM-SHA-256$4096:XYZ",
+                                           "\"s3_key\": \"XYZ\"",
+                                           "parameter \"pgrst.jwt_secret\" changed to \"XYZ\"",
+                                           "\"parameter \"\"app.salt\"\" changed to \"\"XYZ\"\"\"",
+                                           "parameter \\\"app.salt\\\" changed to \\\"XYZ\\\"",
+                                           "invalid value for parameter \"app.salt\": \"XYZ\""};
+    static const char *const in_sql[] = {AT "STATEMENT:  alter role a password 'XYZ'",
+                                         AT "LOG:  statement: ALTER ROLE a PASSWORD'XYZ'",
+                                         AT "STATEMENT:  alter role a password aXYZ",
+                                         AT "STATEMENT:  alter role a password\n\t\"XYZ\"",
+                                         AT "ERROR:  syntax error at or near \"XYZ\"",
+                                         AT "LOG:  statement: select f(E'XYZ')",
+                                         AT "LOG:  statement: do $a$ begin\n\tLOG:  XYZ\n\tend $a$",
+                                         AT "DETAIL:  parameters: $1 = 'XYZ'",
+                                         AT "STATEMENT:  select 'a\nXYZ'",
+                                         AT "DETAIL:  The failed archive command was: curl -u a:XYZ",
+                                         AT "LOG:  parameter \"archive_command\" changed to \"curl -u a:XYZ\"",
+                                         "2030-01-01T00:00:00+0000 h pgquorum[1]: " AT "STATEMENT:  select '\n"
+                                         "2030-01-01T00:00:00+0000 h pgquorum[1]: \tXYZ'",
+                                         AT
+                                         "STATEMENT:  select '\n2030-01-01T00:00:00+0000 h pgquorum[1]:         XYZ'",
+                                         "\tof a message that was cut: XYZ\n\tXYZ\n" AT "LOG:  known"};
 
     (void)state;
     for (size_t i = 0; i < sizeof(anywhere) / sizeof(anywhere[0]); i++) {
@@ -62,20 +77,13 @@ static void test_each_form_of_a_literal_is_cut(void **state)
     static const struct {
         const char *shown, *cut;
     } cases[] = {
-        {"select ", "N'XYZ'"},
-        {"select ", "n'aXYZ"},
-        {"select ", "b'XYZ'"},
-        {"select ", "X'XYZ'"},
-        {"select ", "u&'XYZ'"},
-        {"select ", "E'\\'XYZ'"},
-        {"select date", "'XYZ'"},
-        {"select a like", "'s XYZ'"},
-        {"select $1, $2", "$$XYZ$$"},
-        {"select ", "$\u00e4_1$XYZ$\u00e4_1$"},
-        {"select\\n", "$$XYZ$$"},
-        {"\"select ", "N'XYZ'\""},
-        {"select 1 -- ", "'XYZ'"},
-        {"select ", "'[\n{\"a\": \"XYZ\"}]'"},
+        {"select ", "N'XYZ'"},        {"select ", "n'aXYZ"},
+        {"select ", "b'XYZ'"},        {"select ", "X'XYZ'"},
+        {"select ", "u&'XYZ'"},       {"select ", "E'\\'XYZ'"},
+        {"select date", "'XYZ'"},     {"select a like", "'s XYZ'"},
+        {"select $1, $2", "$$XYZ$$"}, {"select ", "$\u00e4_1$XYZ$\u00e4_1$"},
+        {"select\\n", "$$XYZ$$"},     {"\"select ", "N'XYZ'\""},
+        {"select 1 -- ", "'XYZ'"},    {"select ", "'[\n{\"a\": \"XYZ\"}]'"},
     };
     static const char without[] = "select a$b, \"N\", $1$2, 1e5 from x";
 

@@ -232,7 +232,7 @@ static void read_stored(const char *archive, bool with_log)
 /* Each has one switchover in its snapshot, and another in its log. */
 static void test_stored_switchovers(void **unused)
 {
-    static const char *const archives[] = {"03f9f78", "c9458f8", "3b46ea49", "0c106702",
+    static const char *const archives[] = {"03f9f78",  "c9458f8",  "3b46ea49", "0c106702",
                                            "4e13a12f", "f9aa6b70", "ff35119b", "0df7862d"};
 
     (void)unused;

@@ -247,10 +247,8 @@ static void test_kept_directories(void **unused)
         const char *path;
         enum kept_kind kind;
     } directories[] = {
-        {"./data.pgquorum-old", KEPT_OLD_DATA},
-        {"./data.pgquorum-kept", KEPT_OLD_DATA},
-        {"./data.pgquorum-damaged", KEPT_OLD_DATA},
-        {"./data.pgquorum-files-40B7718", KEPT_FILES},
+        {"./data.pgquorum-old", KEPT_OLD_DATA},     {"./data.pgquorum-kept", KEPT_OLD_DATA},
+        {"./data.pgquorum-damaged", KEPT_OLD_DATA}, {"./data.pgquorum-files-40B7718", KEPT_FILES},
         {"./data.salvage-7", KEPT_COMMITS},
     };
 
@@ -354,9 +352,7 @@ static void test_given_up_wal(void **unused)
     assert_true(has_file("raft", "wal-given-up-7171682213660700852-0000000200000001000000B0"));
 }
 
-enum { STORED_MINUTE = 29984220,
-       STORED_SLOT = 6300,
-       STORED_SLOT_BYTES = 4096 };
+enum { STORED_MINUTE = 29984220, STORED_SLOT = 6300, STORED_SLOT_BYTES = 4096 };
 
 static const char *const stored_figures[] = {
     "sessions_cpu",

@@ -11,11 +11,13 @@
 
 #include <cmocka.h>
 
-enum { FORMAT_1_LAST_TYPE = 29,
-       FORMAT_2_LAST_TYPE = 34,
-       FORMAT_3_LAST_TYPE = 37,
-       FORMAT_4_LAST_TYPE = 38,
-       FORMAT_5_LAST_TYPE = 41 };
+enum {
+    FORMAT_1_LAST_TYPE = 29,
+    FORMAT_2_LAST_TYPE = 34,
+    FORMAT_3_LAST_TYPE = 37,
+    FORMAT_4_LAST_TYPE = 38,
+    FORMAT_5_LAST_TYPE = 41
+};
 
 /* The versions of the formatter disagree about such a macro. */
 /* clang-format off */
@@ -257,12 +259,8 @@ static const struct entry {
      "0528000000000000000000000000000000000200000000000000020000006e31010000000000000001",
      NULL},
     {{.type = COMMAND_SYNC,
-      .sync = {.epoch = 2,
-               .expected_version = 19,
-               .primary = "n1",
-               .standbys_nr = 1,
-               .standbys = {"n2"},
-               .active = true}},
+      .sync =
+          {.epoch = 2, .expected_version = 19, .primary = "n1", .standbys_nr = 1, .standbys = {"n2"}, .active = true}},
      "010e0000000000000000000000000000000002000000000000001300000000000000020000006e3101000000020000006e320000000001",
      NULL},
     {{.type = COMMAND_ONE_DISK, .one_disk = {.epoch = 2, .expected_version = 27}},

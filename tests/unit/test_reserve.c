@@ -71,8 +71,8 @@ static void test_a_standby_that_missed_the_admission(void **state)
 
 static size_t rejections_without_names(const char *superuser, bool agent_rules)
 {
-    struct config config = {.postgresql = {.superuser.username = (char *)superuser,
-                                           .replication.username = (char *)"r"}};
+    struct config config = {
+        .postgresql = {.superuser.username = (char *)superuser, .replication.username = (char *)"r"}};
     json_auto_t *dynamic = json_pack("{s:b}", "agent_rules", agent_rules);
     json_auto_t *rules = member_rules_keep_out(&config, dynamic, NULL, NULL);
 

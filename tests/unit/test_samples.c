@@ -19,8 +19,7 @@
 #define START_S UINT64_C(1800000000) /* a full hour */
 #define MB (UINT64_C(1) << 20)
 
-enum { SLOT = 4096,
-       DAY_S = 86400 };
+enum { SLOT = 4096, DAY_S = 86400 };
 
 static struct rig rig;
 static struct client_watch watch;
@@ -366,10 +365,10 @@ static void test_the_disk_forecast(void **state)
     assert_null(json_given(json_object_get(early, "disk"), "bytes_per_hour"));
     assert_int_equal(member_count(json_object_get(late, "disk"), "full_in_seconds"), 100 * 3600);
     rig_ask(&rig, "GET", "/metrics", NULL, NULL, &reply);
-    assert_non_null(strstr(reply_body_text(&reply),
-                           "\npgquorum_disk_full_in_seconds{scope=\"batman\",name=\"n0\"} 360000\n"));
-    assert_non_null(strstr(reply_body_text(&reply),
-                           "\npgquorum_disk_free_bytes{scope=\"batman\",name=\"n0\"} 1048576000\n"));
+    assert_non_null(
+        strstr(reply_body_text(&reply), "\npgquorum_disk_full_in_seconds{scope=\"batman\",name=\"n0\"} 360000\n"));
+    assert_non_null(
+        strstr(reply_body_text(&reply), "\npgquorum_disk_free_bytes{scope=\"batman\",name=\"n0\"} 1048576000\n"));
     reply_close(&reply);
 }
 

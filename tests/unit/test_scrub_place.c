@@ -19,9 +19,7 @@
 
 #include <cmocka.h>
 
-enum { PAGE = 8192,
-       SIZE = 10 * PAGE,
-       REPORTED_US = 7 };
+enum { PAGE = 8192, SIZE = 10 * PAGE, REPORTED_US = 7 };
 
 static const uint64_t day_us = UINT64_C(86400000000);
 static char top[PG_PATH_LEN];
@@ -227,12 +225,9 @@ static void a_request_takes_only_its_own_place(void **state)
 int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
-        TEST(it_keeps_the_bad_and_the_zeroed_pages),
-        TEST(a_moved_database_is_read_again),
-        TEST(it_counts_only_for_its_own_data),
-        TEST(a_damaged_place_does_not_count),
-        TEST(an_old_place_does_not_count),
-        TEST(a_report_restarts_it_once),
+        TEST(it_keeps_the_bad_and_the_zeroed_pages), TEST(a_moved_database_is_read_again),
+        TEST(it_counts_only_for_its_own_data),       TEST(a_damaged_place_does_not_count),
+        TEST(an_old_place_does_not_count),           TEST(a_report_restarts_it_once),
         TEST(a_request_takes_only_its_own_place),
     };
 

@@ -30,8 +30,7 @@ static const struct {
     {"[40] FATAL:  no memory\n[41] 40P01 40@db FATAL:  no such role\n", "FATAL: no memory"},
     {"[40] ВАЖНО:  нет файла\n", "ВАЖНО: нет файла"},
     {"t,,,40,,0,FATAL,F0000,\"file \"\"a\"\", b\",,\"hint\"\n", "FATAL: file \"a\", b"},
-    {"{\"pid\":40,\"error_severity\":\"FATAL\",\"message\":\"file \\\"a\\\"\",\"hint\":\"b\"}\n",
-     "FATAL: file \"a\""},
+    {"{\"pid\":40,\"error_severity\":\"FATAL\",\"message\":\"file \\\"a\\\"\",\"hint\":\"b\"}\n", "FATAL: file \"a\""},
 };
 
 static void test_formats_and_languages(void **state)
@@ -174,8 +173,9 @@ static void test_errors_of_clients(void **state)
         {"%t %-8u|%8d|%% %", NOW " web     |    shop|% ERROR:  x", "web|shop||0|x"},
         {"", NOW ",\"web\",\"sh,op\",7,\"[local]\",a.b,1,\"INSERT\"," NOW ",3/4,0,ERROR,23502,\"a \"\"b\"\"\",,",
          "web|sh,op|23502|0|a \"b\""},
-        {"", "{\"timestamp\":\"" NOW "\",\"user\":\"web\",\"dbname\":\"shop\",\"error_severity\":\"FATAL\","
-             "\"state_code\":\"28P01\",\"message\":\"for \\\"web\\\"\"}",
+        {"",
+         "{\"timestamp\":\"" NOW "\",\"user\":\"web\",\"dbname\":\"shop\",\"error_severity\":\"FATAL\","
+         "\"state_code\":\"28P01\",\"message\":\"for \\\"web\\\"\"}",
          "web|shop|28P01|1|for \"web\""},
         /* What a client can put into a statement, or raise. */
         {NEW_PREFIX, NOW " [7] ERROR:  of autovacuum", NULL},
@@ -219,14 +219,10 @@ static void test_lines_from_pieces(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(test_formats_and_languages),
-        cmocka_unit_test(test_start_without_a_fatal_line),
-        cmocka_unit_test(test_every_truncation),
-        cmocka_unit_test(test_long_line),
-        cmocka_unit_test(test_streaming_errors),
-        cmocka_unit_test(test_blocks),
-        cmocka_unit_test(test_errors_of_clients),
-        cmocka_unit_test(test_lines_from_pieces),
+        cmocka_unit_test(test_formats_and_languages), cmocka_unit_test(test_start_without_a_fatal_line),
+        cmocka_unit_test(test_every_truncation),      cmocka_unit_test(test_long_line),
+        cmocka_unit_test(test_streaming_errors),      cmocka_unit_test(test_blocks),
+        cmocka_unit_test(test_errors_of_clients),     cmocka_unit_test(test_lines_from_pieces),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -12,7 +12,7 @@ enum { AGENT = 4711 };
 static const char *objection_with(const char *changed)
 {
     static const char *const shipped[] = {"Restart=on-failure", "RestartUSec=200ms", "MainPID=4711",
-                                          "ExecMainPID=4711", "KillMode=process", "ActiveState=active",
+                                          "ExecMainPID=4711",   "KillMode=process",  "ActiveState=active",
                                           "NeedDaemonReload=no"};
     size_t name_len = strcspn(changed, "=") + 1;
     const char *objection;
@@ -38,14 +38,10 @@ static void test_units_that_restart_the_agent_alone(void **state)
 static void test_units_that_would_cost_the_primary(void **state)
 {
     static const char *const cases[][2] = {
-        {"MainPID=47110", "main process"},
-        {"KillMode=control-group", "KillMode"},
-        {"KillMode=mixed", "KillMode"},
-        {"Restart=no", "Restart=on-failure"},
-        {"Restart=on-success", "Restart="},
-        {"RestartUSec=5s", "RestartSec"},
-        {"RestartUSec=1s 200ms", "RestartSec"},
-        {"NeedDaemonReload=yes", "daemon-reload"},
+        {"MainPID=47110", "main process"},        {"KillMode=control-group", "KillMode"},
+        {"KillMode=mixed", "KillMode"},           {"Restart=no", "Restart=on-failure"},
+        {"Restart=on-success", "Restart="},       {"RestartUSec=5s", "RestartSec"},
+        {"RestartUSec=1s 200ms", "RestartSec"},   {"NeedDaemonReload=yes", "daemon-reload"},
         {"ActiveState=deactivating", "stopping"},
     };
 

@@ -8,8 +8,7 @@
 
 #include <cmocka.h>
 
-enum { LEN = 200,
-       CONFIRMED = 5000 };
+enum { LEN = 200, CONFIRMED = 5000 };
 
 static void fill(uint8_t file[LEN], bool failover)
 {

@@ -141,12 +141,9 @@ static void a_loss_is_shown_longer_while_the_slot_is_missing(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        TEST(only_slots_with_a_consumer_are_at_risk),
-        TEST(a_slot_that_the_standby_lacked_is_lost),
-        TEST(a_standby_that_was_never_queried_notices_too),
-        TEST(a_synchronized_copy_is_no_loss),
-        TEST(a_slot_that_its_owner_drops_is_no_loss),
-        TEST(a_loss_is_shown_longer_while_the_slot_is_missing),
+        TEST(only_slots_with_a_consumer_are_at_risk),       TEST(a_slot_that_the_standby_lacked_is_lost),
+        TEST(a_standby_that_was_never_queried_notices_too), TEST(a_synchronized_copy_is_no_loss),
+        TEST(a_slot_that_its_owner_drops_is_no_loss),       TEST(a_loss_is_shown_longer_while_the_slot_is_missing),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

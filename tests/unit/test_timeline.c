@@ -18,8 +18,7 @@
 #define FILE_4 FILE_2 "\n2\t0/5000000\tno recovery target specified\n"
 #define FILE_5 FILE_4 "\n4\t1/A0\tno recovery target specified\n"
 
-enum { N1 = 11,
-       N2 = 12 }; /* incarnations */
+enum { N1 = 11, N2 = 12 }; /* incarnations */
 
 static void test_ancestors(void **unused)
 {

@@ -12,8 +12,7 @@
 
 #include <cmocka.h>
 
-enum { PATH_LEN = 256,
-       IDS = 8 };
+enum { PATH_LEN = 256, IDS = 8 };
 
 static void make(const char *dir, const char *name, bool directory)
 {

@@ -364,8 +364,7 @@ static void test_outdated_members_are_no_candidates_or_sources(void **unused)
 
 /* ---- a major upgrade ---- */
 
-enum { OLD = 15000,
-       NEW = 17000 };
+enum { OLD = 15000, NEW = 17000 };
 
 static bool upgrade(enum transition_action action, const char *keeper, const char *standby, uint64_t epoch)
 {

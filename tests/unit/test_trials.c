@@ -137,12 +137,9 @@ static void test_history(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        JUDGE_TEST(test_ok_says_what_was_tried),
-        JUDGE_TEST(test_failure),
-        JUDGE_TEST(test_missing_result),
-        JUDGE_TEST(test_member_without_trials),
-        JUDGE_TEST(test_walk_says_how_far_it_is),
-        cmocka_unit_test(test_history),
+        JUDGE_TEST(test_ok_says_what_was_tried),  JUDGE_TEST(test_failure),
+        JUDGE_TEST(test_missing_result),          JUDGE_TEST(test_member_without_trials),
+        JUDGE_TEST(test_walk_says_how_far_it_is), cmocka_unit_test(test_history),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

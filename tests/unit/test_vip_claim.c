@@ -60,9 +60,8 @@ static void test_a_claim_lasts_as_long_as_server_lock_and_lease(void **state)
 static void test_a_restarted_agent_leaves_the_claim_as_it_is(void **state)
 {
     struct vip_claim held = vip_claim_next(&none, &address, &primary), next;
-    struct vip_facts starting[] = {{0},
-                                   {.lock_known = true, .holds = true, .leased = true, .until_ms = 99000},
-                                   primary};
+    struct vip_facts starting[] = {
+        {0}, {.lock_known = true, .holds = true, .leased = true, .until_ms = 99000}, primary};
 
     (void)state;
     starting[2].leased = starting[2].renewed = false;

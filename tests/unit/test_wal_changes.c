@@ -11,13 +11,7 @@
 
 #include <cmocka.h>
 
-enum { MAJOR = 15,
-       DATABASE = 5,
-       TABLE = 20000,
-       XID = 700,
-       LOWER = 28,
-       TUPLE_LEN = 24 + 116,
-       UPPER = 8192 - TUPLE_LEN };
+enum { MAJOR = 15, DATABASE = 5, TABLE = 20000, XID = 700, LOWER = 28, TUPLE_LEN = 24 + 116, UPPER = 8192 - TUPLE_LEN };
 
 /* It deletes the only row of a page of pg_class, and has the page's image. */
 static struct buf drop_record(void)

@@ -279,8 +279,7 @@ static void test_damage_is_not_the_end(void **state)
 
 static void test_commits_behind_a_gap(void **state)
 {
-    enum { COMMIT = 0x100,
-           ABORT = 0x120 };
+    enum { COMMIT = 0x100, ABORT = 0x120 };
     uint64_t fork = append(50, COMMIT), first = append(50, COMMIT);
     char name[WAL_NAME_LEN];
     struct wal_scan scan;

@@ -10,13 +10,15 @@
 
 #include <cmocka.h>
 
-enum { TABLESPACE = 1663,
-       DATABASE = 5,
-       TABLE = 20000,
-       PAGE = 8192,
-       SEGMENT_PAGES = 131072,
-       MAIN_FORK = 0,
-       MAP_FORK = 2 };
+enum {
+    TABLESPACE = 1663,
+    DATABASE = 5,
+    TABLE = 20000,
+    PAGE = 8192,
+    SEGMENT_PAGES = 131072,
+    MAIN_FORK = 0,
+    MAP_FORK = 2
+};
 
 static void feed(struct wal_growth *g, uint8_t rmgr, uint8_t info, const struct buf *body)
 {
@@ -43,8 +45,7 @@ static void create(struct wal_growth *g, uint32_t node)
 
 static void remove_by(struct wal_growth *g, uint8_t how, uint32_t node)
 {
-    enum { HAS_INFO = 0x80,
-           HAS_FILES = 4 };
+    enum { HAS_INFO = 0x80, HAS_FILES = 4 };
     buf_auto b = {.max = 64};
 
     buf_append(&b, (uint8_t[]){ID_DATA_SHORT, 28}, 2);

@@ -8,8 +8,7 @@
 
 #include <cmocka.h>
 
-enum { STEP_MS = 500,
-       DAY_MS = 24 * 3600 * 1000 };
+enum { STEP_MS = 500, DAY_MS = 24 * 3600 * 1000 };
 
 static struct warm_schedule schedule;
 static struct warm_source source;

@@ -14,9 +14,18 @@
 #define UNKNOWN "It should be in an unambiguous format"
 enum { SAMPLES = 150 };
 
-static const char *const zones[] = {"UTC", "Europe/Berlin", "Europe/Dublin", "America/Chicago", "America/St_Johns",
-                                    "America/Sao_Paulo", "America/Havana", "Asia/Kolkata", "Asia/Kathmandu",
-                                    "Asia/Manila", "Australia/Lord_Howe", "Pacific/Auckland"};
+static const char *const zones[] = {"UTC",
+                                    "Europe/Berlin",
+                                    "Europe/Dublin",
+                                    "America/Chicago",
+                                    "America/St_Johns",
+                                    "America/Sao_Paulo",
+                                    "America/Havana",
+                                    "Asia/Kolkata",
+                                    "Asia/Kathmandu",
+                                    "Asia/Manila",
+                                    "Australia/Lord_Howe",
+                                    "Pacific/Auckland"};
 
 static bool parse(const char *zone, const char *text, struct when *ret)
 {
@@ -104,12 +113,41 @@ static void each_reading_is_named(void **state)
 
 static void nonsense_is_refused(void **state)
 {
-    static const char *const cases[] = {
-        "", "now", "tomorrow", "1893488400", "103000", "1030", "2030-02-29", "2030-13-01", "2030-01-01T24:00",
-        "10:75", "10:00:60", "14:00 PM", "10:00+99:00", "10:00 later", "10:00 UTC+02", "10:00+01 CET", "10:00 11:00",
-        "10:00 Europe", "10:00 Europe/Berln", "10:00 zone.tab", "03/04/26", "3/4", "Monday 10:00", "1969-12-31",
-        "Sun 14 Mar 2026", "yesterday 2026-03-14", "10 minutes", "in 10 minutes ago", "10 ms ago", "1 month ago",
-        "-5 min ago", "1.5 hours ago", "999999 weeks ago", "2026-03-14 10", "10:00 \xff"};
+    static const char *const cases[] = {"",
+                                        "now",
+                                        "tomorrow",
+                                        "1893488400",
+                                        "103000",
+                                        "1030",
+                                        "2030-02-29",
+                                        "2030-13-01",
+                                        "2030-01-01T24:00",
+                                        "10:75",
+                                        "10:00:60",
+                                        "14:00 PM",
+                                        "10:00+99:00",
+                                        "10:00 later",
+                                        "10:00 UTC+02",
+                                        "10:00+01 CET",
+                                        "10:00 11:00",
+                                        "10:00 Europe",
+                                        "10:00 Europe/Berln",
+                                        "10:00 zone.tab",
+                                        "03/04/26",
+                                        "3/4",
+                                        "Monday 10:00",
+                                        "1969-12-31",
+                                        "Sun 14 Mar 2026",
+                                        "yesterday 2026-03-14",
+                                        "10 minutes",
+                                        "in 10 minutes ago",
+                                        "10 ms ago",
+                                        "1 month ago",
+                                        "-5 min ago",
+                                        "1.5 hours ago",
+                                        "999999 weeks ago",
+                                        "2026-03-14 10",
+                                        "10:00 \xff"};
     struct when w;
 
     (void)state;
@@ -220,12 +258,9 @@ static void a_time_without_a_zone_is_shown_in_another(void **state)
 int main(void)
 {
     const struct CMUnitTest tests[] = {
-        cmocka_unit_test(examples_are_read),
-        cmocka_unit_test(each_reading_is_named),
-        cmocka_unit_test(nonsense_is_refused),
-        cmocka_unit_test(the_api_takes_only_a_whole_date),
-        cmocka_unit_test(the_output_of_date_is_read),
-        cmocka_unit_test(a_time_without_a_zone_is_shown_in_another),
+        cmocka_unit_test(examples_are_read),          cmocka_unit_test(each_reading_is_named),
+        cmocka_unit_test(nonsense_is_refused),        cmocka_unit_test(the_api_takes_only_a_whole_date),
+        cmocka_unit_test(the_output_of_date_is_read), cmocka_unit_test(a_time_without_a_zone_is_shown_in_another),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -12,12 +12,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { BLOCK = 1024,
-       SEGMENT = 4 * BLOCK,
-       FIRST = 4,
-       SEGMENTS = 8,
-       START = FIRST * SEGMENT,
-       HEADER = 24 };
+enum { BLOCK = 1024, SEGMENT = 4 * BLOCK, FIRST = 4, SEGMENTS = 8, START = FIRST * SEGMENT, HEADER = 24 };
 
 static struct {
     char dir[32];

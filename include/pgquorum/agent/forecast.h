@@ -9,8 +9,7 @@
 /* What would follow the loss of a member, as one node sees the cluster now. It is the source of
  * `explain`, `doctor`, the dashboard and the metrics. */
 
-enum { EXPLAIN_LEN = 640,
-       LAG_UNKNOWN = INT32_MAX };
+enum { EXPLAIN_LEN = 640, LAG_UNKNOWN = INT32_MAX };
 
 struct forecast_member {
     struct agent_member shown;

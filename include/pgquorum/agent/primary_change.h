@@ -13,12 +13,7 @@
  *
  * SERVING ends with the last sign of life of the primary; `detect` is the time from there to FENCE. */
 
-enum change_phase { CHANGE_DETECT,
-                    CHANGE_FENCE,
-                    CHANGE_ELECT,
-                    CHANGE_PROMOTE,
-                    CHANGE_ROUTE,
-                    CHANGE_PHASES };
+enum change_phase { CHANGE_DETECT, CHANGE_FENCE, CHANGE_ELECT, CHANGE_PROMOTE, CHANGE_ROUTE, CHANGE_PHASES };
 enum change_cause {
     CAUSE_SWITCHOVER,
     CAUSE_FAILOVER,
@@ -27,9 +22,7 @@ enum change_cause {
     CAUSE_LEASE_EXPIRED,
     CAUSE_RESTORE,
 };
-enum change_route { ROUTE_NONE,
-                    ROUTE_PENDING,
-                    ROUTE_DONE };
+enum change_route { ROUTE_NONE, ROUTE_PENDING, ROUTE_DONE };
 
 struct change_input {
     uint64_t now_ms;
@@ -59,12 +52,7 @@ struct primary_change {
 };
 
 struct change_watch {
-    enum { WATCH_UNKNOWN,
-           WATCH_SERVING,
-           WATCH_FENCE,
-           WATCH_ELECT,
-           WATCH_PROMOTE,
-           WATCH_ROUTE } state;
+    enum { WATCH_UNKNOWN, WATCH_SERVING, WATCH_FENCE, WATCH_ELECT, WATCH_PROMOTE, WATCH_ROUTE } state;
     uint64_t since_ms;
     uint64_t granted_request; /* while the primary served */
     struct primary_change change;

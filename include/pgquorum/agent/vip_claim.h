@@ -7,8 +7,7 @@
  * Threads in the agent and the guard turn the claim into an address with a kernel lifetime. Times are on
  * CLOCK_BOOTTIME. */
 
-enum { VIP_PAUSE_LIFETIME_S = 5,
-       VIP_TICK_MS = 200 };
+enum { VIP_PAUSE_LIFETIME_S = 5, VIP_TICK_MS = 200 };
 
 enum vip_tenure {
     VIP_NONE,

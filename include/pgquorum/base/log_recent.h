@@ -5,9 +5,7 @@
 
 #include "pgquorum/base/log.h"
 
-enum log_source { LOG_OF_AGENT,
-                  LOG_OF_POSTGRES,
-                  LOG_SOURCES };
+enum log_source { LOG_OF_AGENT, LOG_OF_POSTGRES, LOG_SOURCES };
 enum { LOG_RECENT_BYTES = 48 << 10 }; /* at least so much of each is kept */
 
 void log_remember(struct log *log, enum log_source source, const char *bytes, size_t len); /* log may be NULL */

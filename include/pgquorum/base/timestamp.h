@@ -8,13 +8,15 @@
 #include <time.h>
 
 enum { TIMESTAMP_LEN = 64 };
-enum { HAS_YEAR = 1,
-       HAS_DATE = 2, /* month and day */
-       HAS_CLOCK = 4,
-       HAS_WEEKDAY = 8,
-       HAS_OFFSET = 16,
-       HAS_DAY_WORD = 32,
-       HAS_EITHER_ORDER = 64 }; /* of month and day */
+enum {
+    HAS_YEAR = 1,
+    HAS_DATE = 2, /* month and day */
+    HAS_CLOCK = 4,
+    HAS_WEEKDAY = 8,
+    HAS_OFFSET = 16,
+    HAS_DAY_WORD = 32,
+    HAS_EITHER_ORDER = 64
+}; /* of month and day */
 
 struct timestamp {
     struct tm tm; /* as written; tm_gmtoff is the offset, east is positive */

@@ -8,18 +8,14 @@
 #include <jansson.h>
 #include <stdbool.h>
 
-enum trait { TRAIT_ARCHITECTURE,
-             TRAIT_GLIBC,
-             TRAIT_ICU,
-             TRAIT_CHECKSUMS,
-             TRAIT_INSTALLED,
-             TRAIT_RUNNING,
-             TRAITS };
+enum trait { TRAIT_ARCHITECTURE, TRAIT_GLIBC, TRAIT_ICU, TRAIT_CHECKSUMS, TRAIT_INSTALLED, TRAIT_RUNNING, TRAITS };
 
 /* What a difference can cause. */
-enum trait_harm { HARM_NONE,
-                  HARM_SORTING, /* text may sort differently */
-                  HARM_FORMAT };
+enum trait_harm {
+    HARM_NONE,
+    HARM_SORTING, /* text may sort differently */
+    HARM_FORMAT
+};
 
 enum { TRAIT_LEN = 24 };
 

@@ -21,13 +21,10 @@
 /* A member that holds the repository takes one upload of WAL at a time, and refuses others with these words. After a
  * change of the primary, two members upload. */
 #define BACKUP_PUSH_BUSY "unable to acquire lock"
-enum { BACKUP_PUSH_TRIES = 100,
-       BACKUP_PUSH_PAUSE_MS = 100 };
+enum { BACKUP_PUSH_TRIES = 100, BACKUP_PUSH_PAUSE_MS = 100 };
 
 enum { DAY_S = 86400 };
-enum repository_type { REPOSITORY_DIRECTORY,
-                       REPOSITORY_S3,
-                       REPOSITORY_MEMBER };
+enum repository_type { REPOSITORY_DIRECTORY, REPOSITORY_S3, REPOSITORY_MEMBER };
 
 struct backup_settings { /* texts are borrowed from the section; "" if not given */
     const char *repository, *repository_id, *stanza, *start_time;

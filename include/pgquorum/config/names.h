@@ -4,8 +4,10 @@
 #define PGQUORUM_NAMES_H
 
 #define DATA_DIR_SPECIAL "\"'$\\`,*?[" /* for pg_upgrade's shell commands and sockets, and for glob() */
-enum { DATA_DIR_MAX = 82,              /* DATA_DIR.upgrade holds sockets, ... */
-       RAFT_DIR_MAX = 80 };            /* ... and so does RAFT_DIR/backup/proof */
+enum {
+    DATA_DIR_MAX = 82, /* DATA_DIR.upgrade holds sockets, ... */
+    RAFT_DIR_MAX = 80
+}; /* ... and so does RAFT_DIR/backup/proof */
 
 /* Returns a sentence on what fails with this name or these directories, or NULL if nothing does. `data_dir` is ""
  * without PostgreSQL. */

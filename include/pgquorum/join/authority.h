@@ -10,8 +10,7 @@
 
 #define AUTHORITY_ORGANISATION "pgquorum authority" /* in its subject */
 
-enum { AUTHORITY_SEED_LEN = 32,
-       CERTIFICATE_NAMES_MAX = 64 }; /* in one that `init`, `join` or a container writes */
+enum { AUTHORITY_SEED_LEN = 32, CERTIFICATE_NAMES_MAX = 64 }; /* in one that `init`, `join` or a container writes */
 /* {"ca_cert", "ca_key"}; NULL on failure. The key is random if `seed` is NULL. All authorities of one scope and seed
  * verify each other's certificates. */
 json_t *certificate_authority(const char *scope, const unsigned char *seed, struct validity validity);

@@ -56,12 +56,7 @@ enum join_step {                 /* on the wire */
                  JOIN_CLAIM = 3, /* use the token and send the secrets */
 };
 
-enum join_port {
-    JOIN_PORT_RAFT,
-    JOIN_PORT_API,
-    JOIN_PORT_POSTGRES,
-    JOIN_PORTS
-};
+enum join_port { JOIN_PORT_RAFT, JOIN_PORT_API, JOIN_PORT_POSTGRES, JOIN_PORTS };
 
 struct join_request {
     char release[NAME_LEN]; /* of the joining host */

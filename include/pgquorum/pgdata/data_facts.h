@@ -9,10 +9,12 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-enum { PG_OLDEST_MAJOR = 12,
-       PG_NEWEST_MAJOR = 19,
-       PG_RESERVES_SLOT = 19,                    /* from this version, PG_CONFLICT_SLOT is PostgreSQL's own */
-       PG_DECODES_ON_DEMAND = 19 };              /* from this version, wal_level = replica allows logical slots */
+enum {
+    PG_OLDEST_MAJOR = 12,
+    PG_NEWEST_MAJOR = 19,
+    PG_RESERVES_SLOT = 19, /* from this version, PG_CONFLICT_SLOT is PostgreSQL's own */
+    PG_DECODES_ON_DEMAND = 19
+}; /* from this version, wal_level = replica allows logical slots */
 #define PG_CONFLICT_SLOT "pg_conflict_detection" /* only the primary's own launcher can create or drop it */
 #define PG_UNKNOWN_MAJOR "this pgquorum does not know PostgreSQL %u, and may misread its WAL; install a newer pgquorum"
 enum { PG_SYNCS_SLOTS = 170000 }; /* first server_version that synchronises failover slots itself */
@@ -55,9 +57,11 @@ static inline void control_outdate(struct pg_control *control)
 }
 
 /* The outcome of comparing two servers' WAL records. */
-enum wal_agreement { WAL_NOT_COMPARED, /* or only in part, without a difference */
-                     WAL_AGREES,
-                     WAL_DIFFERS };
+enum wal_agreement {
+    WAL_NOT_COMPARED, /* or only in part, without a difference */
+    WAL_AGREES,
+    WAL_DIFFERS
+};
 
 /* One line of PostgreSQL's own timeline history for the `history` record. */
 struct pg_history_line {

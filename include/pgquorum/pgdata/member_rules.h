@@ -50,13 +50,7 @@ bool member_rules_ask_for_scram(const struct config *config, const json_t *dynam
 /* ---- one rule ---- */
 
 enum { HBA_FIELD_LEN = 256 };
-enum hba_field { HBA_TYPE,
-                 HBA_DATABASE,
-                 HBA_USER,
-                 HBA_ADDRESS,
-                 HBA_METHOD,
-                 HBA_NEXT,
-                 HBA_FIELDS };
+enum hba_field { HBA_TYPE, HBA_DATABASE, HBA_USER, HBA_ADDRESS, HBA_METHOD, HBA_NEXT, HBA_FIELDS };
 
 /* Splits a rule into fields. The names in enum hba_field apply to a `host` rule without a separate netmask. */
 void hba_split(const char *rule, char fields[HBA_FIELDS][HBA_FIELD_LEN]);

@@ -6,13 +6,9 @@
 #include <stddef.h>
 #include <stdint.h>
 
-enum { RELATION_PATH_LEN = 96,
-       FIRST_USER_OID = 16384 };
+enum { RELATION_PATH_LEN = 96, FIRST_USER_OID = 16384 };
 
-enum relation_fork { RELATION_MAIN,
-                     RELATION_FSM,
-                     RELATION_VM,
-                     RELATION_INIT };
+enum relation_fork { RELATION_MAIN, RELATION_FSM, RELATION_VM, RELATION_INIT };
 
 struct relation_path {
     char text[RELATION_PATH_LEN];                     /* relative to the data directory */

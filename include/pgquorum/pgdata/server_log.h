@@ -31,8 +31,7 @@ struct logged_blocks {
  * the number beside it, so it knows every language, and also finds other messages about blocks. */
 bool server_log_blocks(const char *log, struct logged_blocks *ret);
 
-enum { LOG_LINE_LEN = 2048,
-       SQLSTATE_LEN = 6 };
+enum { LOG_LINE_LEN = 2048, SQLSTATE_LEN = 6 };
 
 /* Cuts a log that arrives in pieces into lines. Starts zeroed. */
 struct log_lines {

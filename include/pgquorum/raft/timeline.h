@@ -8,9 +8,7 @@
 
 /* Timeline history files: their text, and what the cluster knows about them (docs/internals/archive.md). All pure. */
 
-enum { TIMELINE_ORIGINS_MAX = 128,
-       TIMELINE_NOTES_MAX = 32,
-       TIMELINES_LISTED = 128 };
+enum { TIMELINE_ORIGINS_MAX = 128, TIMELINE_NOTES_MAX = 32, TIMELINES_LISTED = 128 };
 
 /* What became of a timeline ID. With the parent's history file, this determines its own file byte for byte. */
 struct timeline_origin {

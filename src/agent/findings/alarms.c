@@ -21,25 +21,48 @@ enum {
 };
 
 /* Risks that the owner has chosen, or that another finding implies. They raise no alarm. */
-static const char *const accepted[] = {
-    "asynchronous", "local_commits", "own_synchronous_names", "slow_failover", "slot_wal_unlimited",
-    "too_few_voters", "even_voters", "no_standby", "watchdog_nowayout", "no_spare_voter", "catching_up",
-    "pgbouncer_rule_inexact", "commits_on_one_disk", "delay_leaves_one_disk", NULL};
+static const char *const accepted[] = {"asynchronous",
+                                       "local_commits",
+                                       "own_synchronous_names",
+                                       "slow_failover",
+                                       "slot_wal_unlimited",
+                                       "too_few_voters",
+                                       "even_voters",
+                                       "no_standby",
+                                       "watchdog_nowayout",
+                                       "no_spare_voter",
+                                       "catching_up",
+                                       "pgbouncer_rule_inexact",
+                                       "commits_on_one_disk",
+                                       "delay_leaves_one_disk",
+                                       NULL};
 /* Risks that are as urgent as a failover. */
 static const char *const urgent[] = {"session_switchover", "damage_healed", NULL};
 /* Risks that are a part of planned work, until somebody forgets to finish it. */
-static const char *const unfinished[] = {
-    "paused", "pending_restart", "agent_restart_needed", "versions_differ", "restore_unfinished", "upgrade_unfinished",
-    "rollback_unfinished", "rotation_unfinished", "secrets_not_rotated", "pgbouncer_paused_by_operator",
-    "pgbouncer_database_held", "update_pending", "library_replaced", "agent_library_replaced", "members_differ", NULL};
+static const char *const unfinished[] = {"paused",
+                                         "pending_restart",
+                                         "agent_restart_needed",
+                                         "versions_differ",
+                                         "restore_unfinished",
+                                         "upgrade_unfinished",
+                                         "rollback_unfinished",
+                                         "rotation_unfinished",
+                                         "secrets_not_rotated",
+                                         "pgbouncer_paused_by_operator",
+                                         "pgbouncer_database_held",
+                                         "update_pending",
+                                         "library_replaced",
+                                         "agent_library_replaced",
+                                         "members_differ",
+                                         NULL};
 /* What a pause or a procedure may cause for a while. */
 static const char *const interruptions[] = {
     "no_primary", "no_successor", "postgres_down", "archive_only", "streaming_fails", "query_failing", NULL};
 /* The stages of a member's outage. In the first two, most rules cannot judge it. */
 static const char *const out_of_contact[] = {"member_unreachable", "member_refused", "member_too_old", NULL};
 static const char *const not_running[] = {"postgres_down", "member_cloning", NULL};
-static const char *const not_following[] = {
-    "not_streaming", "archive_only", "streaming_fails", "wal_gone", "replay_fails", NULL};
+static const char *const not_following[] = {"not_streaming", "archive_only", "streaming_fails",
+                                            "wal_gone",      "replay_fails", NULL};
 /* The only alarms that end while there is no primary. */
 static const char *const of_raft_alone[] = {"no_majority", "paused", NULL};
 

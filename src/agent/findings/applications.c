@@ -423,8 +423,8 @@ static void begin_streak(const struct application_watch *watch, struct counted_e
 {
     const struct watched_database *db = watched_database(watch, e->last.database);
     bool steady = db != NULL && is_being_written(db, now_ms) && db->writing_ms + STEADY_MS <= now_ms;
-    bool used = db != NULL && db->used_ms + ERROR_PAUSE_MS >= now_ms &&
-                db->using_ms + 2 * ERROR_PAUSE_MS <= db->used_ms;
+    bool used =
+        db != NULL && db->used_ms + ERROR_PAUSE_MS >= now_ms && db->using_ms + 2 * ERROR_PAUSE_MS <= db->used_ms;
 
     e->streak = (struct streak){.since_ms = now_ms,
                                 .written_samples = db != NULL ? db->written_samples : 0,
@@ -555,12 +555,12 @@ static json_t *error_json(const struct application_watch *watch, const struct co
 {
     const struct logged_error *last = &e->last;
     uint64_t age_ms = watch->sampled_ms - MIN(e->last_ms, watch->sampled_ms);
-    json_t *row = json_pack("{s:s?, s:s?, s:s, s:I, s:I, s:{s:s, s:s, s:s}}", "database",
-                            watched_database(watch, last->database) != NULL ? last->database : NULL, "sqlstate",
-                            last->sqlstate[0] != '\0' ? last->sqlstate : NULL, "meaning",
-                            sqlstate_meaning(last->sqlstate), "count", (json_int_t)e->count, "seconds_ago",
-                            (json_int_t)(age_ms / 1000), "quote", "database", last->database, "role", last->role,
-                            "message", last->message);
+    json_t *row =
+        json_pack("{s:s?, s:s?, s:s, s:I, s:I, s:{s:s, s:s, s:s}}", "database",
+                  watched_database(watch, last->database) != NULL ? last->database : NULL, "sqlstate",
+                  last->sqlstate[0] != '\0' ? last->sqlstate : NULL, "meaning", sqlstate_meaning(last->sqlstate),
+                  "count", (json_int_t)e->count, "seconds_ago", (json_int_t)(age_ms / 1000), "quote", "database",
+                  last->database, "role", last->role, "message", last->message);
 
     if (e->known && e->kind == ERROR_LOGIN && age_ms <= ERROR_PAUSE_MS)
         json_add_true(row, "awaits_login", e->streak.survived < SURVIVED_ENOUGH);
@@ -591,8 +591,8 @@ static json_t *errors_json(const struct application_watch *watch)
 char *application_watch_text(const struct application_watch *watch)
 {
     json_t *databases = databases_json(watch);
-    bool is_empty = json_array_size(databases) == 0 && watch->errors_nr == 0 && watch->unwatched == NULL &&
-                    !watch->history.begun;
+    bool is_empty =
+        json_array_size(databases) == 0 && watch->errors_nr == 0 && watch->unwatched == NULL && !watch->history.begun;
     json_auto_t *published = json_pack("{s:o, s:o, s:s*, s:o*}", "databases", databases, "errors", errors_json(watch),
                                        "unwatched", watch->unwatched, "history", error_history_json(&watch->history));
 

@@ -16,8 +16,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { SLACK_S = 60,
-       FAILURES_TOLERATED = 1 };
+enum { SLACK_S = 60, FAILURES_TOLERATED = 1 };
 
 static bool archives(const struct judge_input *in)
 {

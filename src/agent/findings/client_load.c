@@ -10,12 +10,8 @@
 #include <stdio.h>
 
 static const char *const cause_names[SESSION_CAUSES] = {
-    [SESSION_ON_CPU] = "cpu",
-    [SESSION_ON_DISK] = "disk",
-    [SESSION_ON_LOCK] = "lock",
-    [SESSION_ON_STANDBY] = "standby",
-    [SESSION_ON_OTHER] = "other",
-    [SESSION_ON_CLIENT] = "client",
+    [SESSION_ON_CPU] = "cpu",         [SESSION_ON_DISK] = "disk",   [SESSION_ON_LOCK] = "lock",
+    [SESSION_ON_STANDBY] = "standby", [SESSION_ON_OTHER] = "other", [SESSION_ON_CLIENT] = "client",
 };
 
 const char *session_cause_name(enum session_cause cause)

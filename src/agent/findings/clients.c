@@ -131,9 +131,9 @@ static struct finding *add_failing(struct judgement *j, const struct ha_view *v,
 {
     const struct counted_error *e = failing->error;
     const struct logged_error *last = &e->last;
-    struct finding *f = FINDING_ADD(
-        j, application_failing, v->name, v->name, last->database, failing->failure.what,
-        (unsigned)((e->last_ms - e->streak.since_ms) / 1000), sqlstate_meaning(last->sqlstate), last->sqlstate);
+    struct finding *f = FINDING_ADD(j, application_failing, v->name, v->name, last->database, failing->failure.what,
+                                    (unsigned)((e->last_ms - e->streak.since_ms) / 1000),
+                                    sqlstate_meaning(last->sqlstate), last->sqlstate);
 
     if (same_text(last->sqlstate, "42P01"))
         text_append(f->advice, sizeof(f->advice), ". If a table was dropped: pgquorum restore find --since yesterday");

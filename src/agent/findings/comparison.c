@@ -60,8 +60,7 @@ static void compare_clocks(struct judgement *j, const struct judge_input *in, co
 {
     int64_t own_s, leader_s;
 
-    if (ahead_s(in, m, &own_s) && ahead_s(in, leader, &leader_s) &&
-        llabs(own_s - leader_s) > CLOCK_TOLERANCE_S) {
+    if (ahead_s(in, m, &own_s) && ahead_s(in, leader, &leader_s) && llabs(own_s - leader_s) > CLOCK_TOLERANCE_S) {
         FINDING_ADD(j, clocks_differ, m->name, m->name, llabs(own_s - leader_s),
                     own_s > leader_s ? "ahead of" : "behind", leader->name)
             ->grace_ms = GRACE_MOMENT_MS;

@@ -149,9 +149,9 @@ void finding_import(struct judgement *j, const json_t *finding, unsigned known_n
 
 json_t *finding_json(const struct finding *f)
 {
-    json_t *finding = json_pack("{s:s, s:s, s:s?, s:s, s:s, s:s}", "code", f->code, "level",
-                                finding_level_name(f->level), "member", f->member[0] != 0 ? f->member : NULL, "what",
-                                f->what, "advice", f->advice, "runbook", f->runbook);
+    json_t *finding =
+        json_pack("{s:s, s:s, s:s?, s:s, s:s, s:s}", "code", f->code, "level", finding_level_name(f->level), "member",
+                  f->member[0] != 0 ? f->member : NULL, "what", f->what, "advice", f->advice, "runbook", f->runbook);
 
     json_add_text(finding, "subject", f->subject);
     if (f->alarm_after_s != 0)

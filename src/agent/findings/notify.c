@@ -270,8 +270,8 @@ static void add_failovers(json_t *events, const struct channel *c, const json_t 
                                 (json_int_t)epoch, "what",
                                 json_sprintf("%s has taken over from %s at %s (%s)", to, member_text(change, "from"),
                                              member_text(change, "time"), fault[0] != '\0' ? fault : cause),
-                                "advice", "see pgquorum history --phases",
-                                "runbook", "docs/runbooks/leader-changed.md"));
+                                "advice", "see pgquorum history --phases", "runbook",
+                                "docs/runbooks/leader-changed.md"));
         }
     }
 }
@@ -310,9 +310,7 @@ static void find_news(json_t *events, struct channel *c, const struct notify_vie
  * refusing everything, or everything from this host. Its entry in c->attempts has its "form", and from its last attempt
  * "tried_ms", the channel's count "accepted", and "aside_ms", the time until the next. */
 
-enum event_form { FORM_WHOLE,
-                  FORM_SUBJECT,
-                  FORM_SET_ASIDE };
+enum event_form { FORM_WHOLE, FORM_SUBJECT, FORM_SET_ASIDE };
 
 /* Returns the event's key in c->attempts. All waiting failovers share one key, which keeps them in order. That is
  * needed because the shared record stores only the newest failover that was delivered. */

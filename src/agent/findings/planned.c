@@ -15,8 +15,8 @@
 
 /* What stopping and starting a server causes. A lost member is never among them. */
 static const char *const effects[] = {
-    "no_primary", "commits_wait", "no_successor", "not_eligible", "postgres_down", "not_streaming",
-    "archive_only", "streaming_fails", "query_failing", NULL};
+    "no_primary",    "commits_wait", "no_successor",    "not_eligible",  "postgres_down",
+    "not_streaming", "archive_only", "streaming_fails", "query_failing", NULL};
 
 bool judge_procedure_interrupts(const struct judge_input *in)
 {

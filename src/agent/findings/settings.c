@@ -19,8 +19,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { SLOW_TTL_MS = 10000,
-       OPTIONS_LEN = 360 }; /* leaves room for the rest of the advice */
+enum { SLOW_TTL_MS = 10000, OPTIONS_LEN = 360 }; /* leaves room for the rest of the advice */
 
 /* When the default mode begins on a running primary, elections are asynchronous until a standby has caught up. */
 static void judge_mode(struct judgement *j, const struct judge_input *in)
@@ -126,8 +125,9 @@ void judge_member_settings(struct judgement *j, const struct judge_input *in, co
             snprintf(advice, sizeof(advice), "on %s, run ALTER SYSTEM RESET %s, and SELECT pg_catalog.pg_reload_conf()",
                      member, name);
         } else {
-            snprintf(advice, sizeof(advice), "if the local file of %s has it, remove it there and reload; otherwise: "
-                                             "pgquorum edit-config -p %s=on",
+            snprintf(advice, sizeof(advice),
+                     "if the local file of %s has it, remove it there and reload; otherwise: "
+                     "pgquorum edit-config -p %s=on",
                      member, name);
         }
         finding_about(FINDING_ADD(j, crash_unsafe, member, member, name, advice), "%s", name);

@@ -21,9 +21,11 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { GAP_SHOWN_US = 600 * 1000 * 1000,
-       STALLED_S = 10,
-       PLUGIN_LIST_SINCE = 140000 }; /* earlier versions had no more updates */
+enum {
+    GAP_SHOWN_US = 600 * 1000 * 1000,
+    STALLED_S = 10,
+    PLUGIN_LIST_SINCE = 140000
+}; /* earlier versions had no more updates */
 
 static const char default_plugins[] = "pgoutput, test_decoding";
 

@@ -21,11 +21,13 @@ const struct trial_row trial_rows[TRIALS] = {
 #undef TRIAL
 };
 
-enum verdict { VERDICT_NONE, /* the trial does not apply, or has no target */
-               VERDICT_PASSED,
-               VERDICT_POSTPONED,
-               VERDICT_MISSING,
-               VERDICT_FAILED };
+enum verdict {
+    VERDICT_NONE, /* the trial does not apply, or has no target */
+    VERDICT_PASSED,
+    VERDICT_POSTPONED,
+    VERDICT_MISSING,
+    VERDICT_FAILED
+};
 
 bool trial_reaches(const struct member_status *from, const struct agent_member *to)
 {
@@ -137,14 +139,9 @@ static void append_passed(char list[FINDING_TEXT_LEN], const struct trial_row *r
 {
     /* The default collations are left out, since the next trial has the same subject. */
     static const char *const subjects[TRIALS] = {
-        [TRIAL_session] = "logins",
-        [TRIAL_pgbouncer] = "PgBouncer",
-        [TRIAL_replication] = "replication",
-        [TRIAL_rewind] = "pg_rewind",
-        [TRIAL_server] = "libraries",
-        [TRIAL_databases] = "collations",
-        [TRIAL_writes] = "wraparound",
-        [TRIAL_settings] = "settings",
+        [TRIAL_session] = "logins",    [TRIAL_pgbouncer] = "PgBouncer", [TRIAL_replication] = "replication",
+        [TRIAL_rewind] = "pg_rewind",  [TRIAL_server] = "libraries",    [TRIAL_databases] = "collations",
+        [TRIAL_writes] = "wraparound", [TRIAL_settings] = "settings",
     };
     const char *subject = subjects[row - trial_rows];
     uint64_t passed = member_count(outcome, "passed"), targets = member_count(outcome, "targets");
@@ -163,9 +160,13 @@ static void append_passed(char list[FINDING_TEXT_LEN], const struct trial_row *r
 /* Whether the server has admitted the address, but the role's password or attributes are not what the agent needs. */
 static bool blames_role(const json_t *outcome)
 {
-    static const char *const messages[] = {"password authentication failed", "is not permitted to log in",
-                                           "to start walsender", "to start WAL sender", "connections for role",
-                                           "permission denied to set parameter", NULL};
+    static const char *const messages[] = {"password authentication failed",
+                                           "is not permitted to log in",
+                                           "to start walsender",
+                                           "to start WAL sender",
+                                           "connections for role",
+                                           "permission denied to set parameter",
+                                           NULL};
 
     return json_given(outcome, "role") != NULL && contains_any(member_text(outcome, "error"), messages);
 }

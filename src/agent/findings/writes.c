@@ -22,12 +22,7 @@ enum {
 
 /* What can hold vacuum back. The trial's result has an object "holder", whose "kind" is the index here. The advice
  * consists of `before`, that object's "argument", and `after`. */
-enum holder { HOLDER_SESSION,
-              HOLDER_PREPARED,
-              HOLDER_SLOT,
-              HOLDER_STANDBY,
-              HOLDER_COMMIT,
-              HOLDERS };
+enum holder { HOLDER_SESSION, HOLDER_PREPARED, HOLDER_SLOT, HOLDER_STANDBY, HOLDER_COMMIT, HOLDERS };
 static const struct {
     const char *what, *before, *after;
 } holders[HOLDERS] = {

@@ -36,16 +36,18 @@
 #include <string.h>
 #include <sys/param.h>
 
-enum { POLL_MS = 500,
-       SERVER_PAUSE_MS = 2000,
-       ROOM_PAUSE_MS = 60000,
-       RECEIVED_DELAY_MS = 3000, /* the clients that have waited for the promotion go first */
-       RECHECK_S = 10,           /* at the latest, after an error, a gap or a promotion */
-       QUICK_RECHECK_S = 1,      /* after the first errors, ... */
-       QUICK_RECHECKS = 5,       /* ... which fill the grace of repository_unusable */
-       BACKUP_STALL_MS = 600000,
-       JOB_SILENCE_MS = 3600000,
-       CHECK_SILENCE_MS = 120000 };
+enum {
+    POLL_MS = 500,
+    SERVER_PAUSE_MS = 2000,
+    ROOM_PAUSE_MS = 60000,
+    RECEIVED_DELAY_MS = 3000, /* the clients that have waited for the promotion go first */
+    RECHECK_S = 10,           /* at the latest, after an error, a gap or a promotion */
+    QUICK_RECHECK_S = 1,      /* after the first errors, ... */
+    QUICK_RECHECKS = 5,       /* ... which fill the grace of repository_unusable */
+    BACKUP_STALL_MS = 600000,
+    JOB_SILENCE_MS = 3600000,
+    CHECK_SILENCE_MS = 120000
+};
 
 struct run {
     struct jobs *jobs;
@@ -77,10 +79,12 @@ struct jobs {
 
 /* ---- what a job is told ---- */
 
-enum secrets { NO_SECRETS,
-               MEMBER_LOGINS,  /* a comparison reads the other members' files */
-               ROLE_SECRETS,   /* a promotion sets the passwords of the agent's roles */
-               RAFT_SECRETS }; /* an upgrade's bundle goes through the Raft port */
+enum secrets {
+    NO_SECRETS,
+    MEMBER_LOGINS, /* a comparison reads the other members' files */
+    ROLE_SECRETS,  /* a promotion sets the passwords of the agent's roles */
+    RAFT_SECRETS
+}; /* an upgrade's bundle goes through the Raft port */
 
 static enum secrets secrets_of(const char *name)
 {
@@ -256,10 +260,10 @@ static json_t *host_json(const struct jobs *j, const struct job_request *request
 {
     const struct config *c = agent_config(j->cfg.agent);
     const struct state *s = agent_state(j->cfg.agent);
-    json_t *host = json_pack("{s:s, s:s, s:s, s:O*, s:O*, s:[]}", "name", c->name, "scope", c->scope, "state_dir",
-                             c->raft.data_dir, "settings",
-                             json_object_get(agent_dynconf(j->cfg.agent)->document, "backup"), "arguments",
-                             request->arguments, "members");
+    json_t *host =
+        json_pack("{s:s, s:s, s:s, s:O*, s:O*, s:[]}", "name", c->name, "scope", c->scope, "state_dir",
+                  c->raft.data_dir, "settings", json_object_get(agent_dynconf(j->cfg.agent)->document, "backup"),
+                  "arguments", request->arguments, "members");
     struct pg *pg = j->cfg.pg;
 
     for (const struct state_member *m = s->members; m < s->members + s->members_nr; m++) {

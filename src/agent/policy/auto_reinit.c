@@ -193,8 +193,8 @@ static bool has_less_wal(const struct ha_view *v, const struct ha_peer *p)
  * again. The one with less WAL is repaired first, so that the other one's copy stays meanwhile. */
 static bool is_stranded_in_set(const struct ha_view *v)
 {
-    bool gives_way = v->now_ms < v->reinit.confirmed_ms + LESS_WAL_MS &&
-                     ANY_OF(v->peers, v->peers_nr, p, has_less_wal(v, p));
+    bool gives_way =
+        v->now_ms < v->reinit.confirmed_ms + LESS_WAL_MS && ANY_OF(v->peers, v->peers_nr, p, has_less_wal(v, p));
 
     return v->sync.needs_standby && wal_unobtainable(v) && !gives_way;
 }

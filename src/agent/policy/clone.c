@@ -39,8 +39,8 @@ void decide_clone(const struct ha_view *v, struct ha_plan *plan, const struct ha
         return;
     }
     if (ha_clone_backs_off(v)) {
-        say(plan, REASON_clone_failed,
-            v->last.clone_error[0] != 0 ? v->last.clone_error : DETAIL_see_log, leader->name);
+        say(plan, REASON_clone_failed, v->last.clone_error[0] != 0 ? v->last.clone_error : DETAIL_see_log,
+            leader->name);
         return;
     }
     if (ha_members_unread(v)) {

@@ -33,9 +33,9 @@ static bool waits_for_standbys(const struct pg_facts *pg, const struct pg_slot *
  * each declared slot, so the consumer can go on there. */
 static bool is_held_and_copied(const struct ha_view *v, const struct pg_slot *slot)
 {
-    bool has_members_name = slot->active && ANY_OF(v->pg->senders, v->pg->senders_nr, sender,
-                                                   sender->pid == slot->active_pid &&
-                                                       ha_view_peer(v, sender->application_name) != NULL);
+    bool has_members_name =
+        slot->active && ANY_OF(v->pg->senders, v->pg->senders_nr, sender,
+                               sender->pid == slot->active_pid && ha_view_peer(v, sender->application_name) != NULL);
 
     return slot->logical && slot->generation != 0 && json_object_get(v->dynconf->slots, slot->name) != NULL &&
            v->pg->holds_consumers && !has_members_name;

@@ -52,8 +52,8 @@ static void take_scrub(struct damage_record *d, const struct scrub_result *scrub
 
     d->scrubbed_us = scrub->ended_us;
     if (scrub->pages != 0) {
-        d->state = lately || d->state == DAMAGE_REPLACED || d->state == DAMAGE_RETURNED ? DAMAGE_RETURNED
-                                                                                        : DAMAGE_CONFIRMED;
+        d->state =
+            lately || d->state == DAMAGE_REPLACED || d->state == DAMAGE_RETURNED ? DAMAGE_RETURNED : DAMAGE_CONFIRMED;
         d->what = scrub->what;
         return;
     }

@@ -38,8 +38,7 @@ static const struct rule {
     {OBSTACLE_WITNESS, ALWAYS, "witness", "it is a witness: it votes and has no PostgreSQL"},
     {OBSTACLE_RESTORING, NOW, "restoring", "a restore or upgrade has set it aside, and it has not caught up since"},
     {OBSTACLE_UNREACHABLE, NOW, "unreachable", "it is unreachable"},
-    {OBSTACLE_NOFAILOVER, ALWAYS, "nofailover",
-     "it is tagged nofailover, or its failover_priority is 0 or less"},
+    {OBSTACLE_NOFAILOVER, ALWAYS, "nofailover", "it is tagged nofailover, or its failover_priority is 0 or less"},
     {OBSTACLE_STANDBY_SITE, AUTOMATIC | YIELD | BEGIN_SWITCHOVER | SWITCHOVER | 1 << LEAD_EVER, "standby_site",
      "it is in a standby site; `pgquorum switchover --site` moves the primary there"},
     {OBSTACLE_DISCARDED, NOW, "discarded", "a restore has discarded its data"},
@@ -49,12 +48,10 @@ static const struct rule {
      "the other host or site does not answer, and may have taken over"},
     {OBSTACLE_WATCHDOG, NOW, "watchdog", "its guard or the required watchdog is not usable"},
     {OBSTACLE_REINIT, ACTING & ~FAILOVER, "reinit", "its data directory is being reinitialized"},
-    {OBSTACLE_DIVERGED, ACTING & ~FAILOVER, "diverged",
-     "its WAL has diverged from the leader's timeline"},
+    {OBSTACLE_DIVERGED, ACTING & ~FAILOVER, "diverged", "its WAL has diverged from the leader's timeline"},
     {OBSTACLE_NOT_RUNNING, ACTING, "not_running", "its PostgreSQL is not running"},
     {OBSTACLE_NOT_STANDBY, ACTING, "not_standby", "it runs as a primary or holds the leader lock"},
-    {OBSTACLE_WRONG_DATA, ACTING, "wrong_data",
-     "its data directory is unusable or belongs to another cluster"},
+    {OBSTACLE_WRONG_DATA, ACTING, "wrong_data", "its data directory is unusable or belongs to another cluster"},
     {OBSTACLE_RAFT_FULL, ACTING, "raft_full", "it has no space in raft.data_dir"},
     {OBSTACLE_RAFT_BEHIND, ACTING, "raft_behind", "its Raft log is still catching up"},
     {OBSTACLE_NO_MAJORITY, ACTING, "no_majority", "it cannot reach a majority of the voters"},
@@ -112,8 +109,8 @@ static bool may_vote(const struct ha_view *v, const struct ha_peer *p)
     uint32_t needs_query = OBSTACLE_BIT(OBSTACLE_STALE_POSITION) | OBSTACLE_BIT(OBSTACLE_UNVERIFIED_SLOT);
     bool current = v->lock.phase == LOCK_FREE ? p->final : (p->obstacles & needs_query) == 0;
 
-    return p->in_sync && p->fresh && current && p->running && !p->primary && !holds_lock(v, p) &&
-           !p->nofailover && !p->watchdog_failed && p->received_lsn != 0 && p->timeline != 0;
+    return p->in_sync && p->fresh && current && p->running && !p->primary && !holds_lock(v, p) && !p->nofailover &&
+           !p->watchdog_failed && p->received_lsn != 0 && p->timeline != 0;
 }
 
 /* A member has confirmed the commits up to this position, even if it can no longer read them (S62). */
@@ -238,8 +235,8 @@ bool eligibility_lags(const struct ha_view *v, const struct ha_peer *p, enum lea
 /* The limit remains the only bound on the loss if some commits wait for no standby, or if a disk may have lost WAL. */
 bool eligibility_lag_is_harmless(const struct ha_view *v, const struct ha_peer *p)
 {
-    return v->sync.active && v->sync.commit_wait == COMMIT_WAIT_ALL &&
-           p->in_sync && !p->damaged && count_votes(v, p).certain;
+    return v->sync.active && v->sync.commit_wait == COMMIT_WAIT_ALL && p->in_sync && !p->damaged &&
+           count_votes(v, p).certain;
 }
 
 /* Whether this member has won the last election with a synchronous set, was never promoted, and still has the WAL with
@@ -281,8 +278,8 @@ static bool is_barred_by_lag(const struct ha_view *v, const struct ha_peer *p, e
 /* ---- rules about one member ---- */
 
 /* False for OBSTACLE_VOTES and OBSTACLE_UNHEARD, which depend on the other members. */
-static bool has_obstacle(const struct ha_view *v, const struct ha_peer *p,
-                         enum lead_purpose purpose, enum obstacle obstacle)
+static bool has_obstacle(const struct ha_view *v, const struct ha_peer *p, enum lead_purpose purpose,
+                         enum obstacle obstacle)
 {
     switch (obstacle) {
     case OBSTACLE_WITNESS:
@@ -306,13 +303,11 @@ static bool has_obstacle(const struct ha_view *v, const struct ha_peer *p,
     case OBSTACLE_NOT_STREAMING:
         return !p->streaming;
     case OBSTACLE_OTHER_TIMELINE:
-        return decide_other_timeline(p->timeline,
-                                     v->lock.ours ? v->pg->timeline : v->cluster.timeline);
+        return decide_other_timeline(p->timeline, v->lock.ours ? v->pg->timeline : v->cluster.timeline);
     case OBSTACLE_LAG:
         return is_barred_by_lag(v, p, purpose);
     case OBSTACLE_OLD_TIMELINE:
-        return v->dynconf->check_timeline && v->dynconf->standby_cluster == NULL &&
-               p->timeline < v->cluster.timeline;
+        return v->dynconf->check_timeline && v->dynconf->standby_cluster == NULL && p->timeline < v->cluster.timeline;
     case OBSTACLE_SLOTS:
         return v->dynconf->slots_strict && p->slots_missing;
     case OBSTACLE_RESTORING:
@@ -503,8 +498,7 @@ static bool breaks_rule(const struct ha_view *v, const struct ha_peer *candidate
     return has_obstacle(v, candidate, purpose, rule->obstacle);
 }
 
-enum obstacle eligibility(const struct ha_view *v, const struct ha_peer *candidate,
-                          enum lead_purpose purpose)
+enum obstacle eligibility(const struct ha_view *v, const struct ha_peer *candidate, enum lead_purpose purpose)
 {
     assert(purpose < LEAD_PURPOSES);
     for (const struct rule *rule = rules; rule < rules + RULES_NR; rule++) {
@@ -516,21 +510,18 @@ enum obstacle eligibility(const struct ha_view *v, const struct ha_peer *candida
     return OBSTACLE_NONE;
 }
 
-bool eligible_for(const struct ha_view *v, const struct ha_peer *candidate,
-                  enum lead_purpose purpose)
+bool eligible_for(const struct ha_view *v, const struct ha_peer *candidate, enum lead_purpose purpose)
 {
     return eligibility(v, candidate, purpose) == OBSTACLE_NONE;
 }
 
-bool eligible_without_copies(const struct ha_view *v, const struct ha_peer *candidate,
-                             enum lead_purpose purpose)
+bool eligible_without_copies(const struct ha_view *v, const struct ha_peer *candidate, enum lead_purpose purpose)
 {
     struct ha_peer without = *candidate;
 
     without.obstacles &= ~OBSTACLE_BIT(OBSTACLE_UNVERIFIED_SLOT);
     without.can_lead = true;
-    return !v->dynconf->slots_strict && without.obstacles != candidate->obstacles &&
-           eligible_for(v, &without, purpose);
+    return !v->dynconf->slots_strict && without.obstacles != candidate->obstacles && eligible_for(v, &without, purpose);
 }
 
 /* Whether `p` ranks before `other` even with less WAL, because it is fitter or in the primary's site, and is proven to
@@ -600,8 +591,8 @@ void eligibility_describe_failsafe(const struct ha_view *v, const char *name, ch
              name, v->lock.holder);
 }
 
-enum obstacle eligibility_describe(const struct ha_view *v, const struct ha_peer *candidate,
-                                   enum lead_purpose purpose, char ret_text[REASON_LEN])
+enum obstacle eligibility_describe(const struct ha_view *v, const struct ha_peer *candidate, enum lead_purpose purpose,
+                                   char ret_text[REASON_LEN])
 {
     enum obstacle obstacle = eligibility(v, candidate, purpose);
 
@@ -622,14 +613,13 @@ enum obstacle eligibility_describe(const struct ha_view *v, const struct ha_peer
                      "it is on the %s timeline %u, and may lack more than maximum_lag_on_failover",
                      candidate->timeline < v->lock.holder_timeline ? "older" : "newer", candidate->timeline);
         } else {
-            snprintf(ret_text, REASON_LEN,
-                     "it is %" PRIu64 " bytes behind, more than maximum_lag_on_failover",
+            snprintf(ret_text, REASON_LEN, "it is %" PRIu64 " bytes behind, more than maximum_lag_on_failover",
                      lag(v, candidate, purpose));
         }
         break;
     case OBSTACLE_OLD_TIMELINE:
-        snprintf(ret_text, REASON_LEN, "it is on timeline %u, the cluster on %u (check_timeline)",
-                 candidate->timeline, v->cluster.timeline);
+        snprintf(ret_text, REASON_LEN, "it is on timeline %u, the cluster on %u (check_timeline)", candidate->timeline,
+                 v->cluster.timeline);
         break;
     case OBSTACLE_VOTES:
         snprintf(ret_text, REASON_LEN,

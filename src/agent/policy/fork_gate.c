@@ -51,8 +51,8 @@ static bool is_settled(const struct fork_gate *g, const struct ha_view *v)
                         v->pg->timeline >= holder_timeline(v);
 
     return v->lock.ours || v->dynconf->standby_cluster != NULL || v->config.nostream ||
-           g->open_epoch == v->lock.epoch || replay_timeline(g, v->pg) >= holder_timeline(v) ||
-           has_followed || ends_before_fork(g, v);
+           g->open_epoch == v->lock.epoch || replay_timeline(g, v->pg) >= holder_timeline(v) || has_followed ||
+           ends_before_fork(g, v);
 }
 
 static void observe(struct fork_gate *g, const struct ha_view *v)

@@ -49,8 +49,8 @@ static void learn_from_standbys(struct own_wal *w, const struct ha_view *v)
             w->known_lsn = MAX(w->known_lsn, received_by(v, p));
     }
     if (w->wrote && v->lock.phase == LOCK_HELD && !v->lock.ours) {
-        w->known_lsn = MAX(w->known_lsn, v->lock.grant_timeline == w->timeline ? v->lock.grant_lsn
-                                                                               : v->local.led_fork_lsn);
+        w->known_lsn =
+            MAX(w->known_lsn, v->lock.grant_timeline == w->timeline ? v->lock.grant_lsn : v->local.led_fork_lsn);
     }
 }
 

@@ -64,8 +64,8 @@ static void load(struct provenance *p, const struct ha_view *v)
     struct log_mark opened = {0};
 
     memcpy(p->loaded, text, PROVENANCE_LEN);
-    if (sscanf(text, FORMAT "%n", &p->generation, &p->node_id, &timeline, &standby, &promoted, &alone,
-               &rewritten, &stray, &opened.proposer, &opened.index, &name_at) != 10)
+    if (sscanf(text, FORMAT "%n", &p->generation, &p->node_id, &timeline, &standby, &promoted, &alone, &rewritten,
+               &stray, &opened.proposer, &opened.index, &name_at) != 10)
         p->generation = FIRST_GENERATION;
     p->rewritten = rewritten != 0;
     if (text[0] != '\0' && (name_at == 0 || text[name_at] == '\0'))

@@ -243,10 +243,10 @@ void decide_standby_stopped(const struct ha_view *v, struct ha_plan *plan)
     const struct ha_peer *from = ha_origin(v);
     bool up = from != NULL && from->fresh && from->primary && from->running;
     /* A standby cluster that lives on an archive has nobody to compare with. */
-    bool former_primary = ((!v->pg->standby_signal && !v->pg->recovery_signal) || v->rejoin.start == REJOIN_DEMOTED ||
-                           v->salvage.provenance.rewritten ||
-                           transition_discards(&v->transition, ha_view_timeline(v))) &&
-                          (from != NULL || v->dynconf->standby_cluster == NULL);
+    bool former_primary =
+        ((!v->pg->standby_signal && !v->pg->recovery_signal) || v->rejoin.start == REJOIN_DEMOTED ||
+         v->salvage.provenance.rewritten || transition_discards(&v->transition, ha_view_timeline(v))) &&
+        (from != NULL || v->dynconf->standby_cluster == NULL);
 
     if (pg_found_diverged(v->rejoin.divergence) && from != NULL) {
         if (!up || v->raft.replays_past) /* the rest of the log may make this node a keeper */

@@ -47,8 +47,8 @@ struct replace_verdict replace_gate(const struct ha_view *v, const struct ha_pee
 {
     bool has_data = v->pg->data == PG_DATA_USED || v->pg->half_rewound;
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
-    bool spare = holder != NULL &&
-                 ANY_OF(v->peers, v->peers_nr, p, is_clean_standby(v, p, holder->timeline, v->reinit.lsn));
+    bool spare =
+        holder != NULL && ANY_OF(v->peers, v->peers_nr, p, is_clean_standby(v, p, holder->timeline, v->reinit.lsn));
     struct replace_verdict verdict = {0};
 
     if (v->asked.reinit && has_data && source != NULL) /* S147 */

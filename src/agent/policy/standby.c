@@ -157,8 +157,7 @@ void decide_as_standby(const struct ha_view *v, struct ha_plan *plan)
     const struct ha_peer *holder = ha_view_peer(v, v->lock.holder);
     const struct pg_facts *pg = v->pg;
 
-    if (v->lock.phase == LOCK_SEALED || v->cluster.request_due || holder == NULL || !holder->fresh ||
-        !holder->running)
+    if (v->lock.phase == LOCK_SEALED || v->cluster.request_due || holder == NULL || !holder->fresh || !holder->running)
         plan->also |= HA_HURRY;
     if (v->asked.reinit) {
         if (decide_repair_wait(v, plan) || standby_asks_release(v, plan))

@@ -17,8 +17,7 @@ enum {
 
 /* A link that has become slow usually stays so. One slow record says little about the replay of the others, and a
  * switchover would be refused for it. */
-enum slowdown { SLOWDOWN_AVERAGED,
-                SLOWDOWN_AT_ONCE };
+enum slowdown { SLOWDOWN_AVERAGED, SLOWDOWN_AT_ONCE };
 
 static void measure(struct speed_meter *m, enum slowdown slowdown, uint64_t at_ms, uint64_t lsn, uint64_t end_lsn)
 {

@@ -3,8 +3,7 @@
 #include <assert.h>
 #include <sys/param.h>
 
-enum { RETRY_MS = 2000,
-       DOUBLINGS_MAX = 11 };
+enum { RETRY_MS = 2000, DOUBLINGS_MAX = 11 };
 
 bool warm_due(struct warm_schedule *s, const struct warm_source *now, uint64_t now_ms)
 {

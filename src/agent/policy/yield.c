@@ -24,10 +24,8 @@ enum {
 #define BIT(phase) (1U << (phase))
 
 static const unsigned next_phases[YIELD_PHASES] = {
-    [YIELD_IDLE] = BIT(YIELD_WATCHING),
-    [YIELD_WATCHING] = BIT(YIELD_FENCING),
-    [YIELD_FENCING] = BIT(YIELD_INSPECTING),
-    [YIELD_INSPECTING] = BIT(YIELD_RELEASING),
+    [YIELD_IDLE] = BIT(YIELD_WATCHING),      [YIELD_WATCHING] = BIT(YIELD_FENCING),
+    [YIELD_FENCING] = BIT(YIELD_INSPECTING), [YIELD_INSPECTING] = BIT(YIELD_RELEASING),
     [YIELD_RELEASING] = BIT(YIELD_RESUMING),
 };
 
@@ -55,8 +53,7 @@ static bool invariant(const struct ha_view *v)
 
 static bool is_standby(const struct pg_facts *pg)
 {
-    return pg_role_known(pg) ? pg->recovery
-                             : pg->standby_signal || pg->order == PG_ORDER_START_STANDBY;
+    return pg_role_known(pg) ? pg->recovery : pg->standby_signal || pg->order == PG_ORDER_START_STANDBY;
 }
 
 static bool leads(const struct ha_view *v)
@@ -96,10 +93,8 @@ static void note_lock(struct ha_view *v)
         y->fenced = 0;
     } else if (v->lock.ours && y->legacy.epoch != v->lock.epoch) {
         /* The agent restarted after the grant: assume that it was a handover. */
-        y->legacy = (struct yield_legacy){
-            .epoch = v->lock.epoch, .release_lsn = v->lock.grant_lsn, .stale = true};
-    } else if (holder != NULL && holder->epoch == v->lock.epoch &&
-               (holder->primary || holder->standby_leader)) {
+        y->legacy = (struct yield_legacy){.epoch = v->lock.epoch, .release_lsn = v->lock.grant_lsn, .stale = true};
+    } else if (holder != NULL && holder->epoch == v->lock.epoch && (holder->primary || holder->standby_leader)) {
         y->fenced = 0;
     }
 }

@@ -8,9 +8,7 @@
 #include <string.h>
 #include <sys/socket.h>
 
-enum { SHOW_STATE_VERSION = 11900,
-       AUTH_DBNAME_VERSION = 11900,
-       WAITS_FOR_CLIENTS_VERSION = 12300 }; /* 1.19, 1.23 */
+enum { SHOW_STATE_VERSION = 11900, AUTH_DBNAME_VERSION = 11900, WAITS_FOR_CLIENTS_VERSION = 12300 }; /* 1.19, 1.23 */
 
 static void login_close(struct console_login *login)
 {

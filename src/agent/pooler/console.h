@@ -9,8 +9,7 @@
 #include <libpq-fe.h>
 #include <uv.h>
 
-enum { CONSOLE_TIMEOUT_MS = 2000,
-       CONSOLE_COMMAND_LEN = 192 };
+enum { CONSOLE_TIMEOUT_MS = 2000, CONSOLE_COMMAND_LEN = 192 };
 
 /* The login is copied from the configuration, because a pooler that a reload has removed may still have to be
  * resumed. */

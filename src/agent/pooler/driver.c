@@ -20,11 +20,13 @@
 #include <string.h>
 #include <sys/param.h>
 
-enum { DISK_TIMEOUT_MS = 2000,
-       THOROUGH_EVERY_MS = 20000,
-       ASTRAY_MS = 4000,
-       RULES_PAUSE_MIN_MS = 10000,
-       RULES_PAUSE_MAX_MS = 600000 };
+enum {
+    DISK_TIMEOUT_MS = 2000,
+    THOROUGH_EVERY_MS = 20000,
+    ASTRAY_MS = 4000,
+    RULES_PAUSE_MIN_MS = 10000,
+    RULES_PAUSE_MAX_MS = 600000
+};
 
 /* A database name that no configuration has, so that only a `*` line matches it. */
 #define WILDCARD_PROBE "pgquorum_wildcard"
@@ -397,8 +399,9 @@ static void got_config(struct driver *d, const PGresult *rows)
 
     d->shares_state = !resets_sessions(d, rows);
     if (d->written.access != NULL && has_our_rules && rules_in_doubt(d)) {
-        log_warning(d->context->log, "PgBouncer at %s admits no trial login, and may have failed to read its rules: "
-                                     "reloading it",
+        log_warning(d->context->log,
+                    "PgBouncer at %s admits no trial login, and may have failed to read its rules: "
+                    "reloading it",
                     d->address);
         d->result.doubted = true;
     }
@@ -423,8 +426,8 @@ static void reloaded(struct driver *d, int err)
         return;
     }
     if (d->problems[PROBLEM_RELOAD][0] == '\0') {
-        log_info(d->context->log, "reloaded PgBouncer at %s for the primary at %s port %d", d->address,
-                 d->written.host, d->written.port);
+        log_info(d->context->log, "reloaded PgBouncer at %s for the primary at %s port %d", d->address, d->written.host,
+                 d->written.port);
     }
     succeed(d);
 }

@@ -27,12 +27,7 @@ struct driver_context {
     bool dirty;             /* a driver has to run again */
 };
 
-enum driver_problem { PROBLEM_CONSOLE,
-                      PROBLEM_INCLUDE,
-                      PROBLEM_RELOAD,
-                      PROBLEM_RECORD,
-                      PROBLEM_ASTRAY,
-                      PROBLEMS };
+enum driver_problem { PROBLEM_CONSOLE, PROBLEM_INCLUDE, PROBLEM_RELOAD, PROBLEM_RECORD, PROBLEM_ASTRAY, PROBLEMS };
 
 struct driver {
     struct driver_context *context;

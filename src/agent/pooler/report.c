@@ -34,11 +34,11 @@ char *report_text(uint64_t request, uint64_t ready, struct driver *const *driver
         const char *problem = driver_problem(d);
         bool unknown = d->machine.state == POOLER_ACTIVE && d->problems[PROBLEM_CONSOLE][0] != '\0';
 
-        json_array_append_new(poolers, json_pack("{s:s, s:b, s:s, s:s*, s:o*}", "address", d->address, "remote",
-                                                 d->machine.remote, "state",
-                                                 unknown ? "unreachable" : state_name(&d->machine), "error",
-                                                 problem[0] != '\0' ? problem : NULL, "held_databases",
-                                                 d->held_databases > 0 ? json_integer(d->held_databases) : NULL));
+        json_array_append_new(poolers,
+                              json_pack("{s:s, s:b, s:s, s:s*, s:o*}", "address", d->address, "remote",
+                                        d->machine.remote, "state", unknown ? "unreachable" : state_name(&d->machine),
+                                        "error", problem[0] != '\0' ? problem : NULL, "held_databases",
+                                        d->held_databases > 0 ? json_integer(d->held_databases) : NULL));
         if (unknown && !d->has_answered && !d->machine.remote && d->context->config->pgbouncer.manage_access)
             json_add_true(json_array_get(poolers, i), "awaited", true);
         if (d->waiting_s > 0)
@@ -49,8 +49,8 @@ char *report_text(uint64_t request, uint64_t ready, struct driver *const *driver
             json_add_text(json_array_get(poolers, i), "pool_mode", d->context->config->pgbouncer.pool_mode);
         json_add_true(json_array_get(poolers, i), "shares_state", d->shares_state);
     }
-    report = json_pack("{s:I, s:I, s:o}", "request", (json_int_t)request, "ready", (json_int_t)ready, "poolers",
-                       poolers);
+    report =
+        json_pack("{s:I, s:I, s:o}", "request", (json_int_t)request, "ready", (json_int_t)ready, "poolers", poolers);
     return json_dumps(report, JSON_COMPACT);
 }
 

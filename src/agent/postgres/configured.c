@@ -201,8 +201,8 @@ int pg_configure(struct pg *pg, const struct config *config, char *errmsg)
 
     if (data_dir == NULL || data_dir[0] == '\0' || strlen(data_dir) > PG_PATH_LEN - 64)
         return errmsg_fail(ERR_INVALID, errmsg, "postgresql.data_dir: missing or too long");
-    if (postgresql->listen == NULL || config_split_address(postgresql->listen, 5432, pg->listen,
-                                                           sizeof(pg->listen), &pg->port) != 0)
+    if (postgresql->listen == NULL ||
+        config_split_address(postgresql->listen, 5432, pg->listen, sizeof(pg->listen), &pg->port) != 0)
         return errmsg_fail(ERR_INVALID, errmsg, "postgresql.listen: expected host:port");
     pg->config = config;
     snprintf(pg->data_dir, sizeof(pg->data_dir), "%s", data_dir);
@@ -214,8 +214,7 @@ int pg_configure(struct pg *pg, const struct config *config, char *errmsg)
     pg_new_config_dir(pg);
     neighbour_path(pg->marker, pg->data_dir, NEIGHBOUR_MARKER);
     if (config->raft.data_dir != NULL) {
-        snprintf(pg->marker2, sizeof(pg->marker2), "%.*s/data-unfinished", PG_PATH_LEN - 32,
-                 config->raft.data_dir);
+        snprintf(pg->marker2, sizeof(pg->marker2), "%.*s/data-unfinished", PG_PATH_LEN - 32, config->raft.data_dir);
     }
     if (pg->exe[0] == '\0')
         pg_bin(pg, "postgres", pg->exe);

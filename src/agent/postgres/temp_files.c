@@ -14,9 +14,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { PROCESSES_MAX = 1024,
-       GROWS_S = 10,
-       POLL_MS = 20 };
+enum { PROCESSES_MAX = 1024, GROWS_S = 10, POLL_MS = 20 };
 
 struct cancel_task {
     struct job job;
@@ -105,8 +103,9 @@ static void cancel_done(struct pg *pg, struct job *job)
     const struct cancel_task *task = (const struct cancel_task *)(void *)job;
 
     if (task->canceled.session != 0) {
-        log_warning(pg->cfg.log, "canceled the statement of process %d, because its %" PRIu64 " MB of temporary files "
-                                 "have filled the disk; temp_file_limit would stop such a statement earlier",
+        log_warning(pg->cfg.log,
+                    "canceled the statement of process %d, because its %" PRIu64 " MB of temporary files "
+                    "have filled the disk; temp_file_limit would stop such a statement earlier",
                     task->canceled.session, task->canceled.bytes >> 20);
     }
     task->done(pg, task->canceled.session != 0);

@@ -19,12 +19,14 @@
 #include <inttypes.h>
 #include <string.h>
 
-enum { ATTEMPTS = 5,
-       FAILURES_MAX = 2,      /* backups that fail in a row, perhaps because of their source */
-       LAG_MAX = 256 << 20,   /* bytes; pgBackRest waits for its source to replay them */
-       CHECKPOINT_MS = 60000, /* for that of a new primary */
-       PAUSE_MS = 3000,       /* for a failover to show */
-       STREAM_MS = 10000 };   /* for a standby that has just started: it reads the archive before it streams */
+enum {
+    ATTEMPTS = 5,
+    FAILURES_MAX = 2,      /* backups that fail in a row, perhaps because of their source */
+    LAG_MAX = 256 << 20,   /* bytes; pgBackRest waits for its source to replay them */
+    CHECKPOINT_MS = 60000, /* for that of a new primary */
+    PAUSE_MS = 3000,       /* for a failover to show */
+    STREAM_MS = 10000
+}; /* for a standby that has just started: it reads the archive before it streams */
 
 const char *backup_refusal(const struct state *s, json_t *arguments)
 {
@@ -45,8 +47,8 @@ static bool clock_doubted(const struct procedure_member *m)
  * the files that the standby lacks. It must also replay, because pgBackRest waits for that. */
 static bool usable(const struct procedure_member *m)
 {
-    return member_runs(m) && m->status->role == ROLE_REPLICA && !m->status->replay_paused &&
-           m->status->streaming && m->status->task[0] == '\0' && !m->barred && !clock_doubted(m) &&
+    return member_runs(m) && m->status->role == ROLE_REPLICA && !m->status->replay_paused && m->status->streaming &&
+           m->status->task[0] == '\0' && !m->barred && !clock_doubted(m) &&
            (member_unfitness(m->status) & (UNFIT_PAGES | UNFIT_TABLESPACE | UNFIT_DATABASE)) == 0;
 }
 
@@ -149,8 +151,7 @@ static bool standby_awaited(struct procedure_call *c, const struct procedure_mem
 
 static bool same_primary(const struct procedure_call *c, const struct procedure_member *primary)
 {
-    return primary != NULL && strcmp(primary->name, c->backup.primary) == 0 &&
-           !procedure_restarted(c, primary->status);
+    return primary != NULL && strcmp(primary->name, c->backup.primary) == 0 && !procedure_restarted(c, primary->status);
 }
 
 static void choose(struct procedure_call *c, const struct backup_settings *settings, const char *type)

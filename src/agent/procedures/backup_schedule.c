@@ -16,14 +16,16 @@
 
 #include <stdio.h>
 
-enum { RETRY_S = 600,
-       RETRY_MAX_S = 6 * 3600,
-       BACKLOG_S = 30, /* for a former primary to archive its last WAL */
-       PROOF_RETRY_S = 6 * 3600,
-       LINGER_MS = 5000,   /* for the command to which a procedure has given way, or which reads its last error */
-       REPORT_MS = 600000, /* for the primary's report on the repository */
-       WINDOW_REST_S = 6 * DAY_S,
-       FIRST_SUNDAY_S = 3 * DAY_S };
+enum {
+    RETRY_S = 600,
+    RETRY_MAX_S = 6 * 3600,
+    BACKLOG_S = 30, /* for a former primary to archive its last WAL */
+    PROOF_RETRY_S = 6 * 3600,
+    LINGER_MS = 5000,   /* for the command to which a procedure has given way, or which reads its last error */
+    REPORT_MS = 600000, /* for the primary's report on the repository */
+    WINDOW_REST_S = 6 * DAY_S,
+    FIRST_SUNDAY_S = 3 * DAY_S
+};
 
 /* Whether a new interval has begun since `last_s`. The intervals are aligned so that one of them begins at start_time
  * on the first Sunday of 1970. */
@@ -117,8 +119,8 @@ static const char *type_due(const struct procedure_view *v, const struct backup_
     bool new_timeline = every_s != 0 && seen.timeline != primary->timeline &&
                         (steady_ms >= at_most(RETRY_S, every_s) * 1000 ||
                          primary->timeline == v->state->transition.floor); /* after a restore, at once */
-    bool gap = every_s != 0 && steady_ms >= at_most(BACKLOG_S, every_s) * 1000 &&
-               seen.unprotected[0] != '\0' && gap_needs_backup(v, primary->timeline);
+    bool gap = every_s != 0 && steady_ms >= at_most(BACKLOG_S, every_s) * 1000 && seen.unprotected[0] != '\0' &&
+               gap_needs_backup(v, primary->timeline);
     bool any = new_timeline || gap || interval_begun(s, s->incremental_every_s, seen.ended, now_s) ||
                backup_pause_between(s, seen.ended, now_s);
 

@@ -22,13 +22,7 @@
 #include <string.h>
 #include <strings.h>
 
-enum phase { INSPECT,
-             CREATE,
-             REACH,
-             CONFIGURE,
-             LOAD,
-             RESTART,
-             BACK_UP };
+enum phase { INSPECT, CREATE, REACH, CONFIGURE, LOAD, RESTART, BACK_UP };
 static const char *const phases[] = {"", "create", "reach", "configure", "load", "restart", "backup"}; /* stored */
 
 const char *backup_setup_refusal(const struct state *s, json_t *arguments)
@@ -109,8 +103,9 @@ static void choose_blocks(struct procedure_call *c, struct create_result stanza)
     char errmsg[ERRMSG_LEN];
 
     if (by_default && !blocks_possible(c, stanza.version, errmsg)) {
-        procedure_say(c, "Incremental backups store each changed file whole, because %s. To change that later, run "
-                         "`pgquorum backup setup --blocks`",
+        procedure_say(c,
+                      "Incremental backups store each changed file whole, because %s. To change that later, run "
+                      "`pgquorum backup setup --blocks`",
                       errmsg);
     } else if (by_default || asks_for_blocks(c)) {
         json_add_true(section, "blocks", true);
@@ -225,8 +220,9 @@ static void create(struct procedure_call *c, const struct backup_settings *setti
     if (stanza.bucket_untested)
         procedure_say(c, "Warning: the key's rights were not tested, which needs a recent curl on the members");
     if (must_be_unused(c) && stanza.used) {
-        procedure_say(c, "Failed: the stanza %s is in use, perhaps by the cluster that this one was copied from. "
-                         "Choose another with --stanza or, if nothing else archives there, add --take-over-stanza",
+        procedure_say(c,
+                      "Failed: the stanza %s is in use, perhaps by the cluster that this one was copied from. "
+                      "Choose another with --stanza or, if nothing else archives there, add --take-over-stanza",
                       settings->stanza);
         procedure_end(c, PROCEDURE_FAILED, "");
         return;

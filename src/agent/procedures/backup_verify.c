@@ -225,8 +225,9 @@ static void say_result(struct procedure_call *c, struct proof_result result)
                       c->view->members_nr > 1 ? "No other member could be asked" : "There is no other member to ask",
                       c->turn.name);
     }
-    procedure_say(c, "The backup %s was restored and replayed up to the commit of %s in %u s; pg_checksums %s, "
-                     "amcheck %s%s%s",
+    procedure_say(c,
+                  "The backup %s was restored and replayed up to the commit of %s in %u s; pg_checksums %s, "
+                  "amcheck %s%s%s",
                   result.backup, result.commit, (unsigned)result.seconds,
                   result.checksums ? "has passed" : "was not run (checksums are off)",
                   result.amcheck ? "has passed" : "has not checked every database",

@@ -44,9 +44,10 @@ bool upgrade_stanza_due(const struct state_procedures *all)
 #define PLACE(name, holds, way_forward) PLACE_##name,
 #define BIT(name, holds, way_forward) name = 1 << PLACE_##name,
 enum { SITUATIONS(PLACE) };
-enum { SITUATIONS(BIT)
-           RESTORING = RESTORE_WAITS | RESTORE_SWITCHED,
-       REPLACING_DATA = RESTORING | CONVERTING | UPGRADE_COMMITTED | ROLLED_BACK };
+enum {
+    SITUATIONS(BIT) RESTORING = RESTORE_WAITS | RESTORE_SWITCHED,
+    REPLACING_DATA = RESTORING | CONVERTING | UPGRADE_COMMITTED | ROLLED_BACK
+};
 
 /* A start or request that has no row here is always accepted. */
 static const struct rule {

@@ -99,9 +99,7 @@ struct job_report {       /* borrowed for the call */
     const char *serves;   /* the data directory, while the job "serve" accepts connections; else NULL */
 };
 
-enum need { NEED_SERVER,
-            NEED_WAL /* streaming, or from the archive */,
-            NEED_STREAMING };
+enum need { NEED_SERVER, NEED_WAL /* streaming, or from the archive */, NEED_STREAMING };
 
 /* ---- kinds.c and conflicts.c ---- */
 

@@ -7,8 +7,10 @@
 
 #include <string.h>
 
-enum { REST_US = 600000000, /* the pause after a successful rolling restart */
-       THURSDAY = 4 /* the first day of Unix time, counted from Sunday */ };
+enum {
+    REST_US = 600000000, /* the pause after a successful rolling restart */
+    THURSDAY = 4         /* the first day of Unix time, counted from Sunday */
+};
 
 uint64_t window_opened_us(const struct dynconf *d, uint64_t wall_us)
 {

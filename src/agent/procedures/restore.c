@@ -158,12 +158,14 @@ static bool leaves_former_data(const struct procedure_call *c)
 static void mention_directory(struct procedure_call *c)
 {
     if (leaves_former_data(c)) {
-        procedure_say(c, "Member %s keeps its own former data in DATA_DIR.restore-%llu; remove that once you have "
-                         "checked the cluster's rows",
+        procedure_say(c,
+                      "Member %s keeps its own former data in DATA_DIR.restore-%llu; remove that once you have "
+                      "checked the cluster's rows",
                       worker(c), (unsigned long long)c->record->id);
     } else if (has_place(c, PLACE_BESIDE) && has_begun(c)) {
-        procedure_say(c, "Member %s may still have the directory DATA_DIR.restore-%llu; remove it once that member is "
-                         "the primary or follows one",
+        procedure_say(c,
+                      "Member %s may still have the directory DATA_DIR.restore-%llu; remove it once that member is "
+                      "the primary or follows one",
                       worker(c), (unsigned long long)c->record->id);
     }
 }
@@ -288,8 +290,7 @@ static void archive(struct procedure_call *c)
 
 static void begin(struct procedure_call *c, enum transition_action action)
 {
-    procedure_say(c, "Restoring backup %s on member %s", restore_plan_of(c->restore.plan).backup,
-                  worker(c));
+    procedure_say(c, "Restoring backup %s on member %s", restore_plan_of(c->restore.plan).backup, worker(c));
     if (restore_plan_of(c->restore.plan).page_errors)
         procedure_say(c, "Warning: that backup has pages with a wrong checksum; --backup chooses another");
     if (restore_plan_of(c->restore.plan).doubtful)
@@ -544,14 +545,8 @@ static void check_invariant(struct procedure_call *c)
 void restore_next(struct procedure_call *c)
 {
     static procedure_handler *const steps[UNKNOWN_STEP] = {
-        [FIRST_STEP] = start,
-        [RESTORE_ARCHIVE] = archive,
-        [RESTORE_PLAN] = plan,
-        [RESTORE_LEAVE] = leave,
-        [RESTORE_COPY] = copy,
-        [RESTORE_PROMOTE] = promote,
-        [RESTORE_OPEN] = await_primary,
-        [RESTORE_CLEAN] = clean,
+        [FIRST_STEP] = start,  [RESTORE_ARCHIVE] = archive, [RESTORE_PLAN] = plan,          [RESTORE_LEAVE] = leave,
+        [RESTORE_COPY] = copy, [RESTORE_PROMOTE] = promote, [RESTORE_OPEN] = await_primary, [RESTORE_CLEAN] = clean,
     };
 
     c->restore.failed = false;

@@ -197,8 +197,7 @@ static void give_turn(struct procedure_call *c, const struct procedure_member *m
         return;
     in_place = c->restart.in_place;
     switchover = m->leader && !in_place;
-    if (!m->leader && !in_place && lowers_limit(m->status, false) &&
-        m->status->replayed_lsn < c->restart.lsn) {
+    if (!m->leader && !in_place && lowers_limit(m->status, false) && m->status->replayed_lsn < c->restart.lsn) {
         procedure_wait(c, m, "it has not replayed the primary's restart");
         return;
     }
@@ -233,8 +232,7 @@ static void finish(struct procedure_call *c)
         procedure_say(c, "Failed: not every agent could be restarted");
     procedure_end(c, json_array_size(c->log) > lines ? PROCEDURE_FAILED : PROCEDURE_SUCCEEDED, "");
     if (json_array_size(c->log) == lines) {
-        procedure_say(c, c->restart.steps > 0 ? "Rolling restart complete"
-                                              : "None of these members needs a restart");
+        procedure_say(c, c->restart.steps > 0 ? "Rolling restart complete" : "None of these members needs a restart");
     }
 }
 

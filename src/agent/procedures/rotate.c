@@ -219,8 +219,9 @@ static bool may_begin(struct procedure_call *c, const struct procedure_member *m
         why = "the roles of a standby cluster are those of its primary cluster";
     if (why[0] == '\0')
         return !needs_server || procedure_ready(c, m, NEED_WAL);
-    procedure_say(c, "Failed: `%s` cannot be rotated on member %s: %s. Nothing was changed; see "
-                     "docs/runbooks/rotation-by-hand.md",
+    procedure_say(c,
+                  "Failed: `%s` cannot be rotated on member %s: %s. Nothing was changed; see "
+                  "docs/runbooks/rotation-by-hand.md",
                   rotation_parts[part], m->name, why);
     return procedure_end(c, PROCEDURE_FAILED, m->name);
 }

@@ -133,8 +133,8 @@ static void gather(struct agent *a, struct agent_member members[MEMBERS_MAX], st
         member.barred = transition_bars(&a->view.transition, m->name);
         member.set_aside = transition_sets_aside(&a->view.transition, m->name);
         member.standby_site = candidate.standby_site;
-        member.cascades = candidate.replicatefrom[0] != '\0' &&
-                          !same_text(candidate.replicatefrom, a->view.lock.holder);
+        member.cascades =
+            candidate.replicatefrom[0] != '\0' && !same_text(candidate.replicatefrom, a->view.lock.holder);
         ret->members[ret->members_nr++] = member;
     }
     for (const struct agent_member *m = members; m < members + n; m++) {

@@ -27,13 +27,15 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { MEMBER_MS = 60000, /* for a member that reboots, and for a successor */
-       CLONE_IDLE_MS = 3600000,
-       /* A scheduled scrub waits this long after any procedure, whose command may still be reading an error from a
-        * member's last job. */
-       LINGER_S = 5,
-       REST_S = 600,         /* between the runs that nobody has asked for, so that other work gets its turn */
-       RETRY_S = 6 * 3600 }; /* before a healing that was not possible is tried again */
+enum {
+    MEMBER_MS = 60000, /* for a member that reboots, and for a successor */
+    CLONE_IDLE_MS = 3600000,
+    /* A scheduled scrub waits this long after any procedure, whose command may still be reading an error from a
+     * member's last job. */
+    LINGER_S = 5,
+    REST_S = 600, /* between the runs that nobody has asked for, so that other work gets its turn */
+    RETRY_S = 6 * 3600
+}; /* before a healing that was not possible is tried again */
 
 const char *scrub_refusal(const struct state *s, json_t *arguments)
 {
@@ -428,8 +430,9 @@ static void pass_without_checksums(struct procedure_call *c, const struct proced
 {
     bool failed = !c->given.backup.scheduled;
 
-    procedure_say(c, "%s %s has no data checksums, so a scrub cannot tell whether it is damaged. "
-                     "`pg_checksums --enable` turns them on; see docs/scrub.md#data-checksums",
+    procedure_say(c,
+                  "%s %s has no data checksums, so a scrub cannot tell whether it is damaged. "
+                  "`pg_checksums --enable` turns them on; see docs/scrub.md#data-checksums",
                   failed ? "Failed: member" : "Member", m->name);
     c->scrub.incomplete = c->scrub.incomplete || failed;
     json_object_set_new(c->scrub.read, m->name, json_false());
@@ -468,9 +471,9 @@ static void read_member(struct procedure_call *c)
         await_start(c, m);
         return;
     }
-    report = procedure_job(c, m, "scrub",
-                           json_pack("{s:I, s:b, s:I}", "rate", rate, "may_repair", barred(c->view) == NULL, "request",
-                                     request));
+    report = procedure_job(
+        c, m, "scrub",
+        json_pack("{s:I, s:b, s:I}", "rate", rate, "may_repair", barred(c->view) == NULL, "request", request));
     found = scrub_result_of(report.result);
     if (primary != NULL && !m->leader && report.code == CODE_AWAITS_CHECKPOINT) {
         (void)procedure_job(c, primary, "checkpoint", NULL);
@@ -539,19 +542,16 @@ static void catch_up(struct procedure_call *c)
         procedure_go(c, FIRST_STEP, c->turn.name);
         return;
     }
-    c->working = s != NULL && (s->state == PG_CREATING_REPLICA || s->state == PG_STARTING) &&
-                 s->task_idle_ms < CLONE_IDLE_MS;
+    c->working =
+        s != NULL && (s->state == PG_CREATING_REPLICA || s->state == PG_STARTING) && s->task_idle_ms < CLONE_IDLE_MS;
     procedure_wait(c, &c->turn, s != NULL && s->data_empty ? "it takes a base backup" : "it does not stream");
 }
 
 void scrub_next(struct procedure_call *c)
 {
     static procedure_handler *const steps[UNKNOWN_STEP] = {
-        [FIRST_STEP] = choose,
-        [SCRUB_READ] = read_member,
-        [SCRUB_HAND_OVER] = hand_over,
-        [SCRUB_RECREATE] = recreate,
-        [SCRUB_CATCH_UP] = catch_up,
+        [FIRST_STEP] = choose,       [SCRUB_READ] = read_member,  [SCRUB_HAND_OVER] = hand_over,
+        [SCRUB_RECREATE] = recreate, [SCRUB_CATCH_UP] = catch_up,
     };
     const struct procedure_member *primary = procedure_primary(c->view);
     struct state_procedure urgent;

@@ -15,9 +15,11 @@
 
 #include <assert.h>
 
-enum { LONG_ALONE_MS = 45000,
-       SHORT_ALONE_MS = 10000, /* at any other step, where the others wait for FAILING_MS */
-       MARGIN_MS = 5000 };     /* for a member to notice that it has lost the majority, and for its job to end */
+enum {
+    LONG_ALONE_MS = 45000,
+    SHORT_ALONE_MS = 10000, /* at any other step, where the others wait for FAILING_MS */
+    MARGIN_MS = 5000
+}; /* for a member to notice that it has lost the majority, and for its job to end */
 static_assert(LONG_ALONE_MS + MARGIN_MS <= SILENCE_MS && SHORT_ALONE_MS + MARGIN_MS <= FAILING_MS, "S41");
 
 static bool outlives_silence(const struct state_procedure *p)

@@ -71,9 +71,8 @@ static bool has_candidate(const struct procedure_call *c, const struct procedure
 
     EACH_MEMBER(c, m)
     {
-        if (in_site(c, m->name) && (named[0] == '\0' || same_text(m->name, named)) &&
-            m->status != NULL && m->may_lead && m->status->streaming && !m->status->nosync &&
-            !lacks_link(primary, m->name))
+        if (in_site(c, m->name) && (named[0] == '\0' || same_text(m->name, named)) && m->status != NULL &&
+            m->may_lead && m->status->streaming && !m->status->nosync && !lacks_link(primary, m->name))
             return true;
     }
     return false;

@@ -237,8 +237,8 @@ static bool may_go_on(struct procedure_call *c)
     if (primary->status->damage.state != DAMAGE_NONE)
         return refuse(c, "the primary has damaged pages; run `pgquorum scrub` first");
     if (keeper(c)[0] != '\0' && !streams(kept)) {
-        return lacks(c, json_string_value(procedure_own(c, json_sprintf("the keeper %s %s", keeper(c),
-                                                                        standby_obstacle(kept)))));
+        return lacks(c, json_string_value(
+                            procedure_own(c, json_sprintf("the keeper %s %s", keeper(c), standby_obstacle(kept)))));
     }
     if (keeper(c)[0] != '\0' && (!kept->may_lead || kept->barred || !is_checked(c, kept)))
         return lacks(c, "the keeper is not a streaming standby that may become the primary");
@@ -310,8 +310,9 @@ static bool may_rebuild(struct procedure_call *c, const json_t *result)
     c->upgrade.stale_indexes = upgrade_result_of(result).stale_indexes;
     if (c->upgrade.stale_indexes[0] == '\0' || c->upgrade.cannot_shut_out[0] == '\0')
         return true;
-    procedure_say(c, "%-7s %s cannot keep clients out while indexes are rebuilt; see "
-                     "docs/upgrade/major.md#what-the-check-can-find",
+    procedure_say(c,
+                  "%-7s %s cannot keep clients out while indexes are rebuilt; see "
+                  "docs/upgrade/major.md#what-the-check-can-find",
                   "refused", c->upgrade.cannot_shut_out);
     return refuse(c, "a check has refused the upgrade");
 }
@@ -348,8 +349,7 @@ static void check(struct procedure_call *c)
         else
             say_stays_behind(c, &v->members[i], standby_obstacle(&v->members[i]));
     }
-    if (c->given.upgrade.new_archive &&
-        v->state->transition.upgrade.other_major == c->given.upgrade.to)
+    if (c->given.upgrade.new_archive && v->state->transition.upgrade.other_major == c->given.upgrade.to)
         procedure_say(c, "%-7s the new archive has WAL of an upgrade that was rolled back; empty it first", "risk");
     if (c->turn.status->own_sync_names && keeper(c)[0] != '\0') {
         procedure_say(c, "%-7s synchronous_standby_names must not need %s until the upgrade is finished", "risk",

@@ -24,8 +24,10 @@
 #include "pgquorum/raft/state_procedures.h"
 #include "pgquorum/raft/status.h"
 
-enum { RESTARTS_MAX = 3,     /* the rebuild itself may be what crashes the server */
-       CONNECT_MS = 10000 }; /* for a standby that has just started to stream */
+enum {
+    RESTARTS_MAX = 3, /* the rebuild itself may be what crashes the server */
+    CONNECT_MS = 10000
+}; /* for a standby that has just started to stream */
 
 /* ---- for the members ---- */
 

@@ -20,9 +20,11 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { RETRY_US = 10000000,
-       CHECK_MS = 60000,   /* for the members' checks of the way back */
-       FACTS_MS = 10000 }; /* for a member that has just started to show its data and slots, or to stream */
+enum {
+    RETRY_US = 10000000,
+    CHECK_MS = 60000, /* for the members' checks of the way back */
+    FACTS_MS = 10000
+}; /* for a member that has just started to show its data and slots, or to stream */
 
 static const struct state_transition *transition(const struct procedure_call *c)
 {
@@ -292,8 +294,7 @@ static void build(struct procedure_call *c)
                                             : "cannot use its own files, and takes a base backup");
     }
     c->step->transition.action = TRANSITION_FINISH;
-    if (primary != NULL && (c->upgrade.stanza_due || c->upgrade.backup_due ||
-                            !c->upgrade.analyzed))
+    if (primary != NULL && (c->upgrade.stanza_due || c->upgrade.backup_due || !c->upgrade.analyzed))
         procedure_go(c, UPGRADE_STANZA, primary->name);
     else
         rest(c, "");
@@ -327,8 +328,8 @@ static void reserve(struct procedure_call *c)
     if (!may_roll_back(c) || !other_version_runs(c))
         return;
     own = procedure_find(c->view, transition(c)->keeper)->status->timeline;
-    c->step->transition = (struct transition_change){.action = TRANSITION_RESERVE,
-                                                     .timeline = (own > top ? own : top) + 1};
+    c->step->transition =
+        (struct transition_change){.action = TRANSITION_RESERVE, .timeline = (own > top ? own : top) + 1};
     procedure_go(c, UPGRADE_PROMOTE, transition(c)->keeper);
 }
 
@@ -358,9 +359,9 @@ static void promote(struct procedure_call *c)
         return;
     procedure_wait(c, &c->turn, "it has not stopped PostgreSQL");
     if (c->turn.status->lent) {
-        report = procedure_job(c, &c->turn, "upgrade_promote",
-                               restore_job_json((struct restore_job){.timeline = t->reserved,
-                                                                     .replaces = c->turn.status->timeline}));
+        report = procedure_job(
+            c, &c->turn, "upgrade_promote",
+            restore_job_json((struct restore_job){.timeline = t->reserved, .replaces = c->turn.status->timeline}));
     }
     if (report.error != NULL) {
         procedure_say(c, "Failed: the rollback on member %s: " TEXT_CONCEALED, c->turn.name);
@@ -368,8 +369,8 @@ static void promote(struct procedure_call *c)
     } else if (report.result != NULL && procedure_silence_lasts(c)) {
         procedure_say(c, "Returning to PostgreSQL %u on member %s, timeline %u", t->upgrade.other_major, c->turn.name,
                       t->reserved);
-        c->step->transition = (struct transition_change){.action = TRANSITION_UNDO,
-                                                         .lsn = restore_result_of(report.result).lsn};
+        c->step->transition =
+            (struct transition_change){.action = TRANSITION_UNDO, .lsn = restore_result_of(report.result).lsn};
         snprintf(c->step->transition.keeper, NAME_LEN, "%s", next_keeper(c));
         c->upgrade.rolled_back = c->upgrade.stanza_due = true;
         procedure_go(c, UPGRADE_OPEN, c->turn.name);
@@ -402,14 +403,9 @@ static void check_invariant(struct procedure_call *c)
 void upgrade_trial_next(struct procedure_call *c)
 {
     static procedure_handler *const steps[UNKNOWN_STEP] = {
-        [UPGRADE_OPEN] = await_primary,
-        [UPGRADE_STANZA] = stanza,
-        [UPGRADE_ANALYZE] = analyze,
-        [UPGRADE_BACKUP] = back_up,
-        [BACKUP_TAKE] = back_up,
-        [BACKUP_PAUSE] = back_up,
-        [UPGRADE_BUILD] = build,
-        [UPGRADE_PROMOTE] = promote,
+        [UPGRADE_OPEN] = await_primary, [UPGRADE_STANZA] = stanza,   [UPGRADE_ANALYZE] = analyze,
+        [UPGRADE_BACKUP] = back_up,     [BACKUP_TAKE] = back_up,     [BACKUP_PAUSE] = back_up,
+        [UPGRADE_BUILD] = build,        [UPGRADE_PROMOTE] = promote,
     };
 
     c->upgrade.refused = false;

@@ -37,8 +37,8 @@ bool automatic_merge(struct dynconf *d, const struct state *s)
     }
     EACH_OF(s->slots, s->slots_nr, slot) {
         const struct slot_declaration *declaration = &slot->declaration;
-        bool owners = json_object_get(merged, slot->name) != NULL ||
-                      json_object_get(d->slots_elsewhere, slot->name) != NULL;
+        bool owners =
+            json_object_get(merged, slot->name) != NULL || json_object_get(d->slots_elsewhere, slot->name) != NULL;
 
         if (!on || !declaration->automatic || state_slot_lost(slot) || owners || json_object_size(merged) >= SLOTS_MAX)
             continue;

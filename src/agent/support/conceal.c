@@ -25,12 +25,21 @@ enum { CONCEALED_MAX = 8 << 20 };
 static const char *const quotes[] = {"\"", "'", "»", "«", "“", "„", "‘", "「"}; /* of PostgreSQL's translations too */
 static const char *const closing[] = {"\"", "'", "»", "«", "”", "“", "’", "」"};
 /* What is quoted after these is a key, or a name that the API shows anyway. */
-static const char *const public_after[] = {"parameter ", "server at ", "leader ", "replica ", "source ", "slot ",
-                                           "operation ", "subscription ", "is cluster ", "switched over to ",
+static const char *const public_after[] = {"parameter ",
+                                           "server at ",
+                                           "leader ",
+                                           "replica ",
+                                           "source ",
+                                           "slot ",
+                                           "operation ",
+                                           "subscription ",
+                                           "is cluster ",
+                                           "switched over to ",
                                            "use synchronous_standby_names = "};
 /* The reader of a bundle also gets these names. */
-static const char *const names_after[] = {"user ", "role ", "database ", "relation ", "table ", "index ", "constraint ",
-                                          "file ", "directory ", "address ", "socket ", "host ", "standby ", "member "};
+static const char *const names_after[] = {"user ",   "role ",       "database ", "relation ",  "table ",
+                                          "index ",  "constraint ", "file ",     "directory ", "address ",
+                                          "socket ", "host ",       "standby ",  "member "};
 /* From the next colon on, a message with these words repeats what another program has printed. */
 static const char *const before_output[] = {"ended with status ", "killed by signal ", "post_initdb",
                                             "post_bootstrap output"};
@@ -195,8 +204,7 @@ static json_t *conceal_value(const char *key, json_t *value, const json_t *param
         return json_string(TEXT_CONCEALED);
     if (strcmp(key, "pending_restart_reason") == 0)
         return conceal_pending(value, parameters);
-    copy = json_is_object(value) ? json_object() : json_is_array(value) ? json_array()
-                                                                        : NULL;
+    copy = json_is_object(value) ? json_object() : json_is_array(value) ? json_array() : NULL;
     EACH_PAIR(value, name, item)
         json_object_set_new(copy, name, conceal_value(name, item, parameters, audience));
     EACH_ITEM(value, item)

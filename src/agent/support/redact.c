@@ -22,9 +22,7 @@
 #include <string.h>
 #include <sys/param.h>
 
-enum { SHORTEST_SECRET = 4,
-       PARAMETER_LEN = 128,
-       REDACTED_MAX = 4 << 20 };
+enum { SHORTEST_SECRET = 4, PARAMETER_LEN = 128, REDACTED_MAX = 4 << 20 };
 
 #define ASSIGNMENT "(pass(word|wd|phrase)|pwd|secret|token|authorization|[_-](pass|key))[a-z_-]*(\"?:| *=)"
 #define OPTION " --[a-z0-9-]*(pass|secret|token|key)"
@@ -38,8 +36,8 @@ enum { SHORTEST_SECRET = 4,
 
 /* What is stored with a secret, but is none: addresses, host names and paths, which a reader of the logs needs. Any
  * other field is hidden, so a new one is safe until it is listed. */
-static const char *const public_fields[] = {
-    "shown", "to", "from", "ca_file", "names", "issuer", "root", "ca_cert", NULL};
+static const char *const public_fields[] = {"shown",  "to",   "from",    "ca_file", "names",
+                                            "issuer", "root", "ca_cert", NULL};
 
 static void add_text(json_t *secrets, const char *text)
 {

@@ -285,9 +285,8 @@ static void vip_status(void *ctx, struct vip_status *ret)
         *ret = v->report.status;
     vip_address_with_prefix(address, ret->address);
     if (v->probe.owner[0] != 0) {
-        snprintf(ret->error, sizeof(ret->error),
-                 "another machine (%.17s) has %.45s; choose an unused address", v->probe.owner,
-                 vip_address_text(&v->probe.address, text));
+        snprintf(ret->error, sizeof(ret->error), "another machine (%.17s) has %.45s; choose an unused address",
+                 v->probe.owner, vip_address_text(&v->probe.address, text));
         memcpy(ret->taken, text, sizeof(ret->taken));
     }
 }

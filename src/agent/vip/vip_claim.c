@@ -12,8 +12,8 @@ enum {
  * connections close. */
 static bool serves(const struct vip_claim *last, const struct vip_facts *f)
 {
-    bool same_server = last->postmaster_pid == (uint64_t)f->postmaster_pid &&
-                       last->postmaster_start == f->postmaster_start;
+    bool same_server =
+        last->postmaster_pid == (uint64_t)f->postmaster_pid && last->postmaster_start == f->postmaster_start;
 
     return f->serving || (last->tenure != VIP_NONE && last->epoch == f->epoch && same_server);
 }

@@ -35,8 +35,7 @@ void vip_connections_added(const struct vip_connections *before, const struct vi
 
 /* The first byte of a message for dcs_relay(), above those of enum confided. On the wire: never renumber. The address
  * follows as its length and 16 bytes, and then the connections. */
-enum vip_message { VIP_MESSAGE_ALL = 96,
-                   VIP_MESSAGE_ADDED = 97 };
+enum vip_message { VIP_MESSAGE_ALL = 96, VIP_MESSAGE_ADDED = 97 };
 
 void vip_connections_encode(const struct vip_connections *c, enum vip_message type, struct buf *out);
 /* Applies a message to the list. False, without a change, if it is of another type or malformed. */

@@ -18,8 +18,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { READS_MAX = 16,
-       ON_LINK_HOPS = 255 };
+enum { READS_MAX = 16, ON_LINK_HOPS = 255 };
 
 /* A solicitation or an advertisement with its link-layer address option. */
 struct discovery {
@@ -213,8 +212,8 @@ bool vip_neighbour_heard(const struct vip_neighbour *n, char ret_who[VIP_TEXT_LE
         heard = !is_own_mac(mac);
     }
     if (heard) {
-        snprintf(ret_who, VIP_TEXT_LEN, "%02x:%02x:%02x:%02x:%02x:%02x",
-                 mac[0], mac[1], mac[2], mac[3], mac[4], mac[5]);
+        snprintf(ret_who, VIP_TEXT_LEN, "%02x:%02x:%02x:%02x:%02x:%02x", mac[0], mac[1], mac[2], mac[3], mac[4],
+                 mac[5]);
     }
     return heard;
 }

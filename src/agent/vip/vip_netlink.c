@@ -13,10 +13,7 @@
 #include <net/if.h>
 #include <string.h>
 
-enum { REQUEST_LEN = 256,
-       ANSWER_LEN = 16384,
-       SEQUENCE = 1,
-       SCAN_TRIES = 3 };
+enum { REQUEST_LEN = 256, ANSWER_LEN = 16384, SEQUENCE = 1, SCAN_TRIES = 3 };
 
 union request {
     struct nlmsghdr header;

@@ -6,9 +6,11 @@
 
 #include <poll.h>
 
-enum { PROBES = 3,
-       TICKS = 10, /* after each probe */
-       TICK_MS = 25 };
+enum {
+    PROBES = 3,
+    TICKS = 10, /* after each probe */
+    TICK_MS = 25
+};
 
 int vip_probe(const struct vip_address *address, char ret_who[VIP_TEXT_LEN])
 {

@@ -184,10 +184,7 @@ static const struct tickle {
     uint8_t flags;
     uint32_t seq, ack;
 } tickles[] = {
-    {TH_ACK, 0, 0},
-    {TH_ACK, 0, HALF_RANGE},
-    {TH_ACK, HALF_RANGE, 0},
-    {TH_ACK, HALF_RANGE, HALF_RANGE},
+    {TH_ACK, 0, 0},          {TH_ACK, 0, HALF_RANGE}, {TH_ACK, HALF_RANGE, 0}, {TH_ACK, HALF_RANGE, HALF_RANGE},
     {TH_SYN | TH_ACK, 0, 0},
 };
 

@@ -25,8 +25,9 @@
 #include <string.h>
 
 /* Each is an option, with dashes for underscores. The first ones describe the repository. */
-static const char *const keys[] = {"stanza", "s3_endpoint", "s3_region", "s3_uri_style", "s3_ca_file", "keep",
-                                   "full_every", "incremental_every", "verify_every", "start_time", "processes"};
+static const char *const keys[] = {"stanza",       "s3_endpoint", "s3_region",  "s3_uri_style",
+                                   "s3_ca_file",   "keep",        "full_every", "incremental_every",
+                                   "verify_every", "start_time",  "processes"};
 enum { REPOSITORY_KEYS = 5 };
 
 void repository_options(const struct cli *cli, const char *scope, json_t *section)
@@ -51,8 +52,8 @@ void repository_options(const struct cli *cli, const char *scope, json_t *sectio
 
 /* Reads secret[key] from the option's file, else from the variable, else from a prompt. If `question` is NULL, the
  * secret is optional. Returns 0 or the exit code. */
-static int read_secret(const struct cli *cli, json_t *secret, const char *key, const char *option,
-                       const char *variable, const char *question, bool in_use)
+static int read_secret(const struct cli *cli, json_t *secret, const char *key, const char *option, const char *variable,
+                       const char *question, bool in_use)
 {
     const char *path = cli_text(cli, option), *given = cli_environ(cli, variable), *flaw = NULL;
     const char *source = path != NULL ? path : (given != NULL ? variable : "the answer");
@@ -81,8 +82,8 @@ static int read_secret(const struct cli *cli, json_t *secret, const char *key, c
 
 int repository_secrets(const struct cli *cli, bool need_keys, bool in_use, json_t *secret)
 {
-    return read_secret(cli, secret, "s3_key", "s3-key-file", "PGQUORUM_S3_KEY",
-                       need_keys ? "S3 access key ID: " : NULL, false) ||
+    return read_secret(cli, secret, "s3_key", "s3-key-file", "PGQUORUM_S3_KEY", need_keys ? "S3 access key ID: " : NULL,
+                       false) ||
            read_secret(cli, secret, "s3_secret", "s3-secret-file", "PGQUORUM_S3_SECRET",
                        json_given(secret, "s3_key") != NULL ? "S3 secret access key: " : NULL, false) ||
            read_secret(cli, secret, "cipher", "passphrase-file", "PGQUORUM_BACKUP_PASSPHRASE", NULL, in_use);
@@ -250,8 +251,9 @@ static int confirm(const struct cli *cli, const json_t *stored)
 {
     bool agreed = json_given(stored, "repository") != NULL || !cli->terminal || cli_flag(cli, "force");
 
-    if (!agreed && prompt_confirm(cli, &agreed, "Unless archive_mode is on, this restarts PostgreSQL on each member in "
-                                                "turn, usually with a switchover. Continue?") != 0)
+    if (!agreed && prompt_confirm(cli, &agreed,
+                                  "Unless archive_mode is on, this restarts PostgreSQL on each member in "
+                                  "turn, usually with a switchover. Continue?") != 0)
         return 1;
     return agreed ? 0 : cli_error(cli, "nothing was changed");
 }

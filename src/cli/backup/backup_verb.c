@@ -23,9 +23,7 @@ static int backup_verify(const struct cli *cli, const struct cluster *c)
 
 /* ---- list ---- */
 
-enum { LIST_FAILED = 1,
-       LIST_READ,
-       LIST_CHECKED };
+enum { LIST_FAILED = 1, LIST_READ, LIST_CHECKED };
 
 /* Ranks a member's answer to GET /backups; higher is more reliable. */
 static int worth(const json_t *list)
@@ -68,13 +66,8 @@ static json_t *megabytes(const json_t *backup, const char *key)
 static void print_list(const struct cli *cli, const json_t *list)
 {
     static const struct column columns[] = {
-        {"Backup", false, NULL},
-        {"Type", false, NULL},
-        {"Ended", false, NULL},
-        {"TL", true, NULL},
-        {"Database MB", true, NULL},
-        {"Stored MB", true, NULL},
-        {"Page errors", false, NULL},
+        {"Backup", false, NULL},     {"Type", false, NULL},     {"Ended", false, NULL},       {"TL", true, NULL},
+        {"Database MB", true, NULL}, {"Stored MB", true, NULL}, {"Page errors", false, NULL},
     };
     const json_t *proof = json_object_get(list, "proof");
     json_auto_t *rows = json_array();
@@ -83,8 +76,7 @@ static void print_list(const struct cli *cli, const json_t *list)
         json_array_append_new(rows, json_pack("[s, s, s, O?, o, o, s]", member_text(backup, "label"),
                                               member_text(backup, "type"), member_text(backup, "stop"),
                                               json_object_get(backup, "timeline"), megabytes(backup, "size"),
-                                              megabytes(backup, "stored"),
-                                              member_flag(backup, "error") ? "yes" : ""));
+                                              megabytes(backup, "stored"), member_flag(backup, "error") ? "yes" : ""));
     }
     table_print(cli->io.out, FORMAT_PRETTY, NULL, columns, LENGTH_OF(columns), rows);
     if (member_count(list, "count") > json_array_size(rows))
@@ -108,8 +100,9 @@ static void print_list(const struct cli *cli, const json_t *list)
                 member_text(gap, "segment"));
     }
     if (json_given(list, "former") != NULL) {
-        cli_say(cli, "Backups from before an upgrade or its rollback: %u. Only `pgquorum init --from-backup --to TIME` "
-                     "restores them, onto new hosts.",
+        cli_say(cli,
+                "Backups from before an upgrade or its rollback: %u. Only `pgquorum init --from-backup --to TIME` "
+                "restores them, onto new hosts.",
                 (unsigned)member_count(list, "former"));
     }
     if (json_given(list, "last_proof") != NULL) {

@@ -36,8 +36,7 @@
 /* Reading begins up to this much earlier, for the transactions that were open then and the page images of pg_class. */
 #define LEAD_US UINT64_C(3600000000)
 
-enum { DEFAULT_MIN_ROWS = 10,
-       ARCHIVER_MS = 30000 };
+enum { DEFAULT_MIN_ROWS = 10, ARCHIVER_MS = 30000 };
 
 struct finder {
     const struct cli *cli;
@@ -237,11 +236,10 @@ static bool counts_rows(const struct change *change)
  * partitioned table. */
 static json_t *describe_existing(struct finder *f, const struct change *change, uint32_t oid)
 {
-    static const char sql[] =
-        "SELECT c.oid, c.relkind IN ('r', 'p') AND c.relpersistence = 'p' AND c.oid >= 16384,"
-        " coalesce(CASE WHEN $4 THEN pg_partition_root(c.oid) END, c.oid::regclass)"
-        " FROM coalesce(nullif($1::oid, 0), pg_filenode_relation($2, $3)::oid) wanted"
-        " JOIN pg_class c ON c.oid = wanted";
+    static const char sql[] = "SELECT c.oid, c.relkind IN ('r', 'p') AND c.relpersistence = 'p' AND c.oid >= 16384,"
+                              " coalesce(CASE WHEN $4 THEN pg_partition_root(c.oid) END, c.oid::regclass)"
+                              " FROM coalesce(nullif($1::oid, 0), pg_filenode_relation($2, $3)::oid) wanted"
+                              " JOIN pg_class c ON c.oid = wanted";
     result_auto *res = NULL;
 
     if (use_database(f, change->database)) {
@@ -453,12 +451,8 @@ static void explain_list(const struct finder *f, size_t lines)
 static void print_list(struct finder *f, enum format format)
 {
     static const struct column columns[] = {
-        {"Committed", false, NULL},
-        {"Database", false, NULL},
-        {"Table", false, NULL},
-        {"Action", false, NULL},
-        {"Rows", true, NULL},
-        {"Target", false, NULL},
+        {"Committed", false, NULL}, {"Database", false, NULL}, {"Table", false, NULL},
+        {"Action", false, NULL},    {"Rows", true, NULL},      {"Target", false, NULL},
     };
     json_auto_t *lines = json_array();
 

@@ -19,13 +19,17 @@ static const char options[] =
     "-c " COPY_LOCK_TIMEOUT " -c quote_all_identifiers=off -c extra_float_digits=3 -c IntervalStyle=postgres"
     " -c lc_monetary=C -c xmloption=content -c array_nulls=on -c TimeZone=GMT"; /* which needs no time zone files */
 
-static const char *const keywords[] = {
-    "options", options,
-    "client_encoding", "UTF8",
-    "application_name", "pgquorum restore",
-    "connect_timeout", "10",
-    "tcp_user_timeout", "120000",
-    NULL};
+static const char *const keywords[] = {"options",
+                                       options,
+                                       "client_encoding",
+                                       "UTF8",
+                                       "application_name",
+                                       "pgquorum restore",
+                                       "connect_timeout",
+                                       "10",
+                                       "tcp_user_timeout",
+                                       "120000",
+                                       NULL};
 
 void restore_print_error(const struct cli *cli, const PGconn *conn)
 {
@@ -64,8 +68,8 @@ PGconn *restore_connect_primary(const struct cli *cli, const struct cluster *c, 
 
 PGconn *restore_connect_copy(const struct cli *cli, const struct restore_data *copy, const PGconn *primary)
 {
-    const char *const *login = SQL_WORDS("host", copy->socket, "port", COPY_PORT, "user", copy->user,
-                                         "dbname", PQdb(primary), "channel_binding", "disable");
+    const char *const *login = SQL_WORDS("host", copy->socket, "port", COPY_PORT, "user", copy->user, "dbname",
+                                         PQdb(primary), "channel_binding", "disable");
 
     return checked(cli, sql_connect(SESSION_SUPERUSER, (unsigned)PQserverVersion(primary) / 10000, login, keywords));
 }

@@ -49,36 +49,43 @@ int table_load(const struct cli *cli, const struct cluster *c, const struct rest
 
 enum { TABLES_MAX = 4 * CLI_ARGS_MAX };
 
-enum table_field { TABLE_OID,
-                   TABLE_FULL_NAME,
-                   TABLE_SCHEMA,
-                   TABLE_NAME,
-                   TABLE_OWNER,
-                   TABLE_ROW_SECURITY,
-                   TABLE_FORCED_SECURITY,
-                   TABLE_IS_INHERITED,
-                   TABLE_ROOT }; /* the partitioned table at the top, or else the table itself */
-enum part_field { PART_NAME,     /* first, for restore_read_rows() */
-                  PART_FILE };
-enum column_field { COLUMNS_NAMES,
-                    COLUMNS_JSON,
-                    COLUMNS_GENERATED };
-enum reference_field { REFERENCE_OID, /* of the constraint */
-                       REFERENCE_ROOT };
-enum relation_field { RELATION_NAME,
-                      RELATION_SCHEMA,
-                      RELATION_OWNER,
-                      RELATION_IS_SEQUENCE,
-                      RELATION_IS_LOGGED,
-                      RELATION_HAS_ROWS }; /* it is a table, and not a partitioned one */
-enum parent_field { PARENT_NAME,
-                    PARENT_HIDES_ROWS }; /* from the owner, who can lift that */
-enum compared_field { COMPARED_NAME,
-                      COMPARED_IN_KEY,
-                      COMPARED_IS_NUMBER,
-                      COMPARED_KEY_INDEX, /* this and the next two are the same in each row */
-                      COMPARED_KEY_NUMBERS,
-                      COMPARED_ALL_NUMBERS };
+enum table_field {
+    TABLE_OID,
+    TABLE_FULL_NAME,
+    TABLE_SCHEMA,
+    TABLE_NAME,
+    TABLE_OWNER,
+    TABLE_ROW_SECURITY,
+    TABLE_FORCED_SECURITY,
+    TABLE_IS_INHERITED,
+    TABLE_ROOT
+}; /* the partitioned table at the top, or else the table itself */
+enum part_field {
+    PART_NAME, /* first, for restore_read_rows() */
+    PART_FILE
+};
+enum column_field { COLUMNS_NAMES, COLUMNS_JSON, COLUMNS_GENERATED };
+enum reference_field {
+    REFERENCE_OID, /* of the constraint */
+    REFERENCE_ROOT
+};
+enum relation_field {
+    RELATION_NAME,
+    RELATION_SCHEMA,
+    RELATION_OWNER,
+    RELATION_IS_SEQUENCE,
+    RELATION_IS_LOGGED,
+    RELATION_HAS_ROWS
+}; /* it is a table, and not a partitioned one */
+enum parent_field { PARENT_NAME, PARENT_HIDES_ROWS }; /* from the owner, who can lift that */
+enum compared_field {
+    COMPARED_NAME,
+    COMPARED_IN_KEY,
+    COMPARED_IS_NUMBER,
+    COMPARED_KEY_INDEX, /* this and the next two are the same in each row */
+    COMPARED_KEY_NUMBERS,
+    COMPARED_ALL_NUMBERS
+};
 
 /* What has become of a table's old rows. */
 struct comparison {

@@ -29,10 +29,7 @@
 
 enum { PASTED_BYTES_MAX = 4096 };
 
-enum login_field { LOGIN_ROLE,
-                   LOGIN_PLAIN_NAME,
-                   LOGIN_WORKS,
-                   LOGIN_IS_SUPERUSER };
+enum login_field { LOGIN_ROLE, LOGIN_PLAIN_NAME, LOGIN_WORKS, LOGIN_IS_SUPERUSER };
 
 static void describe_counts(const struct table *t, struct buf *out)
 {
@@ -68,8 +65,9 @@ static void explain_choice(const struct tables *set, struct buf *out)
     EACH_TABLE(set, t)
     {
         if (t->comparison.reused) {
-            buf_printf(out, "No INSERT for %s: it was emptied or its sequence has started again, so KEYS MAY HAVE BEEN "
-                            "USED AGAIN.\n",
+            buf_printf(out,
+                       "No INSERT for %s: it was emptied or its sequence has started again, so KEYS MAY HAVE BEEN "
+                       "USED AGAIN.\n",
                        table_former(t, TABLE_FULL_NAME));
         } else if (t->held_by != NULL) {
             buf_printf(out, "No INSERT for %s: its rows refer to %s, directly or not.\n",
@@ -100,8 +98,9 @@ static bool add_owner(const struct tables *set, const struct table *t, json_t *o
     json_array_append_new(owners, json_string(owner));
     if (same_text(owner, t->owner))
         return true;
-    buf_printf(out, "%s belongs to %s, but the live table to %s.\n"
-                    "If that role may read the old rows, first run this with ",
+    buf_printf(out,
+               "%s belongs to %s, but the live table to %s.\n"
+               "If that role may read the old rows, first run this with ",
                SQL_SHOWN(t->name), SQL_SHOWN(t->owner), SQL_SHOWN(owner));
     tables_write_psql(set, out);
     buf_printf(out, ":\nALTER SCHEMA %s OWNER TO %s; ALTER TABLE %s OWNER TO %s;\n\n", set->schema, SQL_SHOWN(owner),

@@ -35,13 +35,15 @@ struct sequence {
     int64_t top; /* the last old key that it has given out */
 };
 
-enum sequence_field { SEQUENCE_NAME,
-                      SEQUENCE_LITERAL,
-                      SEQUENCE_COLUMN,
-                      SEQUENCE_DESCENDS,
-                      SEQUENCE_FORMER_VALUE, /* this and the next are "" if it had given out nothing */
-                      SEQUENCE_LIVE_VALUE,
-                      SEQUENCE_REPLACED };
+enum sequence_field {
+    SEQUENCE_NAME,
+    SEQUENCE_LITERAL,
+    SEQUENCE_COLUMN,
+    SEQUENCE_DESCENDS,
+    SEQUENCE_FORMER_VALUE, /* this and the next are "" if it had given out nothing */
+    SEQUENCE_LIVE_VALUE,
+    SEQUENCE_REPLACED
+};
 
 struct comparer {
     const struct tables *set;
@@ -84,8 +86,8 @@ static bool choose_columns(const struct tables *set, struct table *t)
         " SELECT name, coalesce(n = ANY (numbers), false), is_number, indexrelid, numbers, array_agg(n) OVER ()"
         " FROM common LEFT JOIN key ON true WHERE comparable OR n = ANY (numbers) ORDER BY 2 DESC, n";
 
-    t->comparison.columns = RESTORE_QUERY(set->cli, set->primary, sql, result_text(t->columns, 0, COLUMNS_JSON),
-                                          table_live(t, TABLE_OID));
+    t->comparison.columns =
+        RESTORE_QUERY(set->cli, set->primary, sql, result_text(t->columns, 0, COLUMNS_JSON), table_live(t, TABLE_OID));
     return t->comparison.columns != NULL;
 }
 

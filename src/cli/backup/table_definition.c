@@ -245,8 +245,8 @@ static bool write_rows(struct blocks *b, const struct table *t)
         "SELECT string_agg(concat('old.', name, CASE WHEN declared <> format_type(atttypid, atttypmod)"
         "  THEN '::' || declared END), ', ' ORDER BY n) FROM json_to_recordset($1) c(n int, name text, declared text)"
         " JOIN pg_attribute ON attrelid = $2::regclass AND quote_ident(attname) = name";
-    result_auto *values = RESTORE_QUERY(b->set->cli, b->set->primary, sql, result_text(t->columns, 0, COLUMNS_JSON),
-                                        t->name);
+    result_auto *values =
+        RESTORE_QUERY(b->set->cli, b->set->primary, sql, result_text(t->columns, 0, COLUMNS_JSON), t->name);
     bool forced = result_flag(t->former, 0, TABLE_FORCED_SECURITY);
     const char *name = table_former(t, TABLE_FULL_NAME);
 

@@ -60,10 +60,9 @@ static bool check_owners(const struct tables *set, struct definition *d)
     static const char former_sql[] =
         OWN " SELECT json_agg(o) FROM (SELECT relowner AS id, pg_get_userbyid(relowner) AS name,"
             " min(oid::regclass::text) AS relation FROM relations GROUP BY 1) o";
-    static const char live_sql[] =
-        "SELECT relation, quote_ident(name), r.oid IS NULL, " MAY_BE_SUPERUSER
-        " FROM json_to_recordset($1) o(id oid, name name, relation text)"
-        " LEFT JOIN pg_authid r ON (r.oid, rolname) = (id, name) ORDER BY 1";
+    static const char live_sql[] = "SELECT relation, quote_ident(name), r.oid IS NULL, " MAY_BE_SUPERUSER
+                                   " FROM json_to_recordset($1) o(id oid, name name, relation text)"
+                                   " LEFT JOIN pg_authid r ON (r.oid, rolname) = (id, name) ORDER BY 1";
     result_auto *res = ask_both(set, d, former_sql, live_sql);
 
     for (int row = 0; row < PQntuples(res); row++) {
@@ -173,8 +172,9 @@ static void write_schema_command(const struct tables *set, struct buf *out)
 
 static void explain_obstacles(const struct tables *set, struct definition *d, struct buf *out)
 {
-    buf_printf(out, "The statements below bring a dropped table back with ONLY THE ROWS: no keys, indexes, defaults, "
-                    "triggers, partitions, policies or grants.\n%s",
+    buf_printf(out,
+               "The statements below bring a dropped table back with ONLY THE ROWS: no keys, indexes, defaults, "
+               "triggers, partitions, policies or grants.\n%s",
                buf_cstr(&d->obstacles));
     buf_printf(out, "To get those too, do NOT run them. Remove the cause and repeat this command, or see " DROPPED_TABLE
                     ".\n");
@@ -227,21 +227,21 @@ static bool explain_privileges(const struct tables *set, struct definition *d, s
  * depends on a table through its rule. A column that goes does not take its table along. */
 static bool explain_dependents(const struct tables *set, struct definition *d)
 {
-    static const char sql[] = OWN
-        ", taken(classid, objid, objsubid, is_part) AS (SELECT *, 0, true FROM own"
-        " UNION SELECT CASE WHEN ev_class IS NULL THEN d.classid ELSE 'pg_class'::regclass::oid END,"
-        "  coalesce(ev_class, d.objid), d.objsubid, ev_class IS NULL AND deptype <> 'n'"
-        "   AND d.classid <> ALL ('{pg_statistic_ext, pg_publication_rel}'::regclass[])"
-        "  FROM taken JOIN pg_depend d ON (refclassid, refobjid) = (taken.classid, taken.objid)"
-        "   AND taken.objsubid IN (0, refobjsubid)"
-        "  LEFT JOIN pg_rewrite r ON (r.tableoid, r.oid, rulename) = (d.classid, d.objid, '_RETURN'))"
-        " SELECT DISTINCT CASE WHEN contype = 'f' THEN format('foreign key %I of %s', conname, conrelid::regclass)"
-        "  ELSE pg_describe_object(classid, objid, objsubid) END,"
-        " CASE WHEN contype = 'f' THEN format('ALTER TABLE %s ADD CONSTRAINT %I %s;', conrelid::regclass, conname,"
-        "  pg_get_constraintdef(k.oid)) END, v.oid::regclass::text"
-        " FROM taken LEFT JOIN pg_constraint k ON (k.tableoid, k.oid) = (classid, objid)"
-        " LEFT JOIN pg_class v ON (v.tableoid, v.oid) = (classid, objid) AND relkind IN ('v', 'm')"
-        " WHERE NOT is_part AND (classid, objid) NOT IN (TABLE own) AND coalesce(conparentid, 0) = 0 ORDER BY 1";
+    static const char sql[] =
+        OWN ", taken(classid, objid, objsubid, is_part) AS (SELECT *, 0, true FROM own"
+            " UNION SELECT CASE WHEN ev_class IS NULL THEN d.classid ELSE 'pg_class'::regclass::oid END,"
+            "  coalesce(ev_class, d.objid), d.objsubid, ev_class IS NULL AND deptype <> 'n'"
+            "   AND d.classid <> ALL ('{pg_statistic_ext, pg_publication_rel}'::regclass[])"
+            "  FROM taken JOIN pg_depend d ON (refclassid, refobjid) = (taken.classid, taken.objid)"
+            "   AND taken.objsubid IN (0, refobjsubid)"
+            "  LEFT JOIN pg_rewrite r ON (r.tableoid, r.oid, rulename) = (d.classid, d.objid, '_RETURN'))"
+            " SELECT DISTINCT CASE WHEN contype = 'f' THEN format('foreign key %I of %s', conname, conrelid::regclass)"
+            "  ELSE pg_describe_object(classid, objid, objsubid) END,"
+            " CASE WHEN contype = 'f' THEN format('ALTER TABLE %s ADD CONSTRAINT %I %s;', conrelid::regclass, conname,"
+            "  pg_get_constraintdef(k.oid)) END, v.oid::regclass::text"
+            " FROM taken LEFT JOIN pg_constraint k ON (k.tableoid, k.oid) = (classid, objid)"
+            " LEFT JOIN pg_class v ON (v.tableoid, v.oid) = (classid, objid) AND relkind IN ('v', 'm')"
+            " WHERE NOT is_part AND (classid, objid) NOT IN (TABLE own) AND coalesce(conparentid, 0) = 0 ORDER BY 1";
     result_auto *res = RESTORE_QUERY(set->cli, set->copy, sql, buf_cstr(&d->oids));
     buf_auto keys = {.max = FILE_LEN_MAX}, views = {.max = FILE_LEN_MAX};
     bool has_others = false;
@@ -324,10 +324,9 @@ static bool add_lost_sequences(const struct tables *set, struct definition *d)
             " WHERE ('pg_class'::regclass, seqrelid) IN (SELECT refclassid, refobjid"
             "  FROM own JOIN pg_depend USING (classid, objid) WHERE classid = 'pg_attrdef'::regclass)"
             " AND ('pg_class'::regclass::oid, seqrelid) NOT IN (TABLE own)";
-    static const char live_sql[] =
-        "SELECT string_agg(',' || key, '') FILTER (WHERE to_regclass(value) IS NULL),"
-        " string_agg(value, ', ') FILTER (WHERE to_regclass(value) <> key::oid)"
-        " FROM json_each_text(nullif($1, '')::json)";
+    static const char live_sql[] = "SELECT string_agg(',' || key, '') FILTER (WHERE to_regclass(value) IS NULL),"
+                                   " string_agg(value, ', ') FILTER (WHERE to_regclass(value) <> key::oid)"
+                                   " FROM json_each_text(nullif($1, '')::json)";
     result_auto *res = ask_both(set, d, former_sql, live_sql);
 
     if (result_text(res, 0, 1)[0] != '\0') {
@@ -371,8 +370,7 @@ bool tables_define(struct tables *set, struct buf *out)
 
     if (!add_lost_sequences(set, d) || !list_relations(set, d) || !publications_explain_dropped(set, d))
         return false;
-    if (!find_superuser(set, d) || !check_owners(set, d) || !check_needs(set, d) ||
-        !check_names(set, d))
+    if (!find_superuser(set, d) || !check_owners(set, d) || !check_needs(set, d) || !check_names(set, d))
         return false;
     if (d->obstacles.len == 0 && !(list_parents(set, d) && definition_write(set, d)))
         return false;

@@ -19,9 +19,7 @@
 
 #define USE_DUMP "`pgquorum restore dump` writes the table to a file instead; see docs/restore/rows.md#to-a-file"
 
-enum { BATCH_BYTES = 32 << 20,
-       LAG_BYTES = BATCH_BYTES / 2,
-       STANDBY_MS = 600000 };
+enum { BATCH_BYTES = 32 << 20, LAG_BYTES = BATCH_BYTES / 2, STANDBY_MS = 600000 };
 
 struct load {
     struct tables set;

@@ -23,9 +23,8 @@ PGresult *publications_of_all_tables(const struct tables *set)
 
 bool publications_explain_dropped(const struct tables *set, struct definition *d)
 {
-    static const char of_schema_sql[] =
-        NAMES "WHERE puballtables OR EXISTS (SELECT FROM pg_publication_namespace"
-              " WHERE pnpubid = p.oid AND pnnspid = to_regnamespace($1))";
+    static const char of_schema_sql[] = NAMES "WHERE puballtables OR EXISTS (SELECT FROM pg_publication_namespace"
+                                              " WHERE pnpubid = p.oid AND pnnspid = to_regnamespace($1))";
     bool has_schemas = PQserverVersion(set->primary) >= PUBLISHES_SCHEMAS;
 
     for (int row = 0; row < PQntuples(d->relations); row++) {
@@ -61,8 +60,8 @@ static bool explain_live(const struct tables *set, const struct table *t, struct
               "  UNION SELECT relid FROM pg_partition_tree($1::oid) UNION SELECT pg_partition_ancestors($1::oid))"
               " AND pubinsert AND ($2 OR NOT (pubdelete AND pubtruncate))";
     bool was_dropped = !same_text(table_live(t, TABLE_OID), table_former(t, TABLE_OID));
-    result_auto *res = RESTORE_QUERY(set->cli, set->primary, sql, table_live(t, TABLE_OID),
-                                     was_dropped ? "true" : "false");
+    result_auto *res =
+        RESTORE_QUERY(set->cli, set->primary, sql, table_live(t, TABLE_OID), was_dropped ? "true" : "false");
 
     if (result_text(res, 0, 0)[0] != '\0') {
         buf_printf(notes,
@@ -81,8 +80,9 @@ bool publications_explain(const struct tables *set, struct buf *notes)
             return false;
     }
     if (set->all_published) {
-        buf_printf(notes, "A publication is FOR ALL TABLES. Do not write to the tables in %s, and create or refresh no "
-                          "subscription until you have dropped that schema.\n",
+        buf_printf(notes,
+                   "A publication is FOR ALL TABLES. Do not write to the tables in %s, and create or refresh no "
+                   "subscription until you have dropped that schema.\n",
                    set->schema);
     }
     return true;

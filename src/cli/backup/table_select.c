@@ -285,11 +285,10 @@ static bool add_all_referenced(struct tables *set)
 /* A delete has also changed the tables whose foreign keys have an action. The transaction checks only the set. */
 static bool remark_on_referrers(struct tables *set, const struct table *t)
 {
-    static const char sql[] =
-        "SELECT root, root::regclass, bool_or(confdeltype <> 'c') FROM pg_constraint,"
-        " coalesce(pg_partition_root(conrelid)::oid, conrelid) root"
-        " WHERE contype = 'f' AND confdeltype IN ('c', 'n', 'd')"
-        " AND coalesce(pg_partition_root(confrelid)::oid, confrelid) = $1 GROUP BY 1 ORDER BY 1";
+    static const char sql[] = "SELECT root, root::regclass, bool_or(confdeltype <> 'c') FROM pg_constraint,"
+                              " coalesce(pg_partition_root(conrelid)::oid, conrelid) root"
+                              " WHERE contype = 'f' AND confdeltype IN ('c', 'n', 'd')"
+                              " AND coalesce(pg_partition_root(confrelid)::oid, confrelid) = $1 GROUP BY 1 ORDER BY 1";
     result_auto *res = RESTORE_QUERY(set->cli, set->copy, sql, table_former(t, TABLE_ROOT));
 
     for (int row = 0; row < PQntuples(res); row++) {
@@ -308,8 +307,8 @@ static void hold(const struct tables *set, struct table *t, const struct table *
     t->held_by = reused;
     EACH_TABLE(set, child)
     {
-        bool refers = table_refers_now(child, t) ||
-                      has_reference(child->former_references, table_former(t, TABLE_ROOT));
+        bool refers =
+            table_refers_now(child, t) || has_reference(child->former_references, table_former(t, TABLE_ROOT));
 
         if (refers && child->held_by == NULL)
             hold(set, child, reused);

@@ -202,8 +202,9 @@ static bool describe_member(const struct writer *w, struct target *t, struct buf
                 return false;
         }
         EACH_ITEM(links, link) {
-            buf_printf(edges, "%s\n    SELECT %u, ROW(old.*)::text, %u, ROW(parent.*)::text FROM (%s) old\n"
-                              "    JOIN (%s) parent ON %s",
+            buf_printf(edges,
+                       "%s\n    SELECT %u, ROW(old.*)::text, %u, ROW(parent.*)::text FROM (%s) old\n"
+                       "    JOIN (%s) parent ON %s",
                        edges->len > 0 ? " UNION ALL" : "", number_of(w, t), number_of(w, parent), buf_cstr(&t->missing),
                        buf_cstr(&parent->missing), json_string_value(link));
         }
@@ -239,10 +240,9 @@ static void write_member(const struct writer *w, struct target *t, bool has_left
     json_auto_t *obstacles = json_array();
 
     if (has_left_out) {
-        json_array_append_new(obstacles,
-                              json_sprintf("EXISTS (SELECT FROM left_out o WHERE o.n = %u"
-                                           " AND o.old_row = ROW(old.*)::text)",
-                                           number_of(w, t)));
+        json_array_append_new(obstacles, json_sprintf("EXISTS (SELECT FROM left_out o WHERE o.n = %u"
+                                                      " AND o.old_row = ROW(old.*)::text)",
+                                                      number_of(w, t)));
     }
     write_insert(w->out, t, obstacles);
     t->written = true;
@@ -370,8 +370,9 @@ static bool prepare_dropped(const struct writer *w, const struct table *t, struc
 {
     if (w->set->definition.obstacles.len > 0)
         return write_move(w, t, "  ", "\n", w->out);
-    buf_printf(notes, "If %s cannot be created, nothing is changed. Correct or remove the failing statement, and run "
-                      "the transaction again.\nAs a last resort, this gives you its rows without keys or defaults:",
+    buf_printf(notes,
+               "If %s cannot be created, nothing is changed. Correct or remove the failing statement, and run "
+               "the transaction again.\nAs a last resort, this gives you its rows without keys or defaults:",
                table_former(t, TABLE_FULL_NAME));
     if (!write_move(w, t, " ", "", notes))
         return false;
@@ -496,9 +497,10 @@ static void explain(const struct writer *w, struct buf *notes)
     if (ANY_OF(w->targets, w->nr, t, PQntuples(t->foreign_keys) > 0))
         buf_printf(notes, "A row that refers to one that is gone is left out. A WARNING names each.\n");
     if (verify_is_needed(w)) {
-        buf_printf(notes, "Triggers may change the restored rows, and references to them may have been set to null.\n"
-                          "A WARNING names each such table and column. Its HINT has a fix, which needs %s.\n"
-                          "What triggers do to other rows, such as a balance, is NOT checked.\n",
+        buf_printf(notes,
+                   "Triggers may change the restored rows, and references to them may have been set to null.\n"
+                   "A WARNING names each such table and column. Its HINT has a fix, which needs %s.\n"
+                   "What triggers do to other rows, such as a balance, is NOT checked.\n",
                    w->set->schema);
     }
     if (lifts_security(w))

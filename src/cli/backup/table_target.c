@@ -57,33 +57,33 @@ static const char facts_sql[] = PARTS
 
 /* The enforced foreign keys of the table $1 and its partitions, if they need only the columns $2. One can be checked
  * beforehand if it holds for all rows of the table, and an owner of the targets $3 sees all rows of the parent. */
-static const char foreign_keys_sql[] = PARTS
-    ", above AS (SELECT $1 AS oid UNION SELECT relid FROM pg_partition_ancestors($1)),"
-    " owners AS (SELECT relowner AS owner FROM pg_class WHERE oid = ANY ($3::oid[]))"
-    " SELECT k.oid, coalesce(pg_partition_root(confrelid)::oid, confrelid), confrelid::regclass,"
-    " concat(CASE WHEN r.relkind = 'r' AND r.relhassubclass THEN 'ONLY ' END, confrelid::regclass), pairs.*,"
-    " conrelid IN (TABLE above) AND EXISTS (SELECT FROM owners"
-    "  WHERE has_schema_privilege(owner, r.relnamespace, 'USAGE')"
-    "  AND (SELECT bool_and(has_column_privilege(owner, confrelid, n, 'SELECT')) FROM unnest(confkey) n)"
-    "  AND (NOT r.relrowsecurity OR confrelid = ANY ($3)"
-    "   OR pg_has_role(owner, r.relowner, 'USAGE') AND NOT r.relforcerowsecurity))"
-    " FROM pg_constraint k JOIN pg_class r ON r.oid = confrelid, LATERAL (SELECT array_agg(p.attname),"
-    "  string_agg(name, ', ' ORDER BY n), string_agg('old.' || name, ', ' ORDER BY n),"
-    "  string_agg(format('old.%s IS NOT NULL', name), ' AND ' ORDER BY n),"
-    "  string_agg(format('parent.%I %s old.%s', p.attname, CASE WHEN oprnamespace = 'pg_catalog'::regnamespace"
-    "   THEN oprname::text ELSE format('OPERATOR(%s.%s)', oprnamespace::regnamespace, oprname) END, name),"
-    "   ' AND ' ORDER BY n),"
-    "  string_agg(CASE WHEN confdeltype = 'd' AND adbin IS NOT NULL"
-    "   THEN format('live.%1$s = (%2$s) AND live.%1$s <> old.%1$s', name, pg_get_expr(adbin, 0))"
-    "   WHEN NOT c.attnotnull THEN format('live.%s IS NULL', name) END, ' OR ' ORDER BY n)"
-    "  FROM unnest(conkey, confkey, conpfeqop) WITH ORDINALITY pair(child, parent, equality, n)"
-    "  JOIN pg_attribute c ON (c.attrelid, c.attnum) = (conrelid, child)"
-    "  JOIN pg_attribute p ON (p.attrelid, p.attnum) = (confrelid, parent) JOIN pg_operator o ON o.oid = equality"
-    "  LEFT JOIN pg_attrdef ON (adrelid, adnum) = (conrelid, child) AND c.attgenerated = '',"
-    "  quote_ident(c.attname) name"
-    "  HAVING bool_and(c.attname = ANY ($2::name[]))) pairs"
-    " WHERE contype = 'f' AND conparentid = 0 AND conrelid IN (TABLE above UNION TABLE tree)"
-    " AND coalesce(to_json(k) ->> 'conenforced', 'true')::bool ORDER BY confrelid, k.oid";
+static const char foreign_keys_sql[] =
+    PARTS ", above AS (SELECT $1 AS oid UNION SELECT relid FROM pg_partition_ancestors($1)),"
+          " owners AS (SELECT relowner AS owner FROM pg_class WHERE oid = ANY ($3::oid[]))"
+          " SELECT k.oid, coalesce(pg_partition_root(confrelid)::oid, confrelid), confrelid::regclass,"
+          " concat(CASE WHEN r.relkind = 'r' AND r.relhassubclass THEN 'ONLY ' END, confrelid::regclass), pairs.*,"
+          " conrelid IN (TABLE above) AND EXISTS (SELECT FROM owners"
+          "  WHERE has_schema_privilege(owner, r.relnamespace, 'USAGE')"
+          "  AND (SELECT bool_and(has_column_privilege(owner, confrelid, n, 'SELECT')) FROM unnest(confkey) n)"
+          "  AND (NOT r.relrowsecurity OR confrelid = ANY ($3)"
+          "   OR pg_has_role(owner, r.relowner, 'USAGE') AND NOT r.relforcerowsecurity))"
+          " FROM pg_constraint k JOIN pg_class r ON r.oid = confrelid, LATERAL (SELECT array_agg(p.attname),"
+          "  string_agg(name, ', ' ORDER BY n), string_agg('old.' || name, ', ' ORDER BY n),"
+          "  string_agg(format('old.%s IS NOT NULL', name), ' AND ' ORDER BY n),"
+          "  string_agg(format('parent.%I %s old.%s', p.attname, CASE WHEN oprnamespace = 'pg_catalog'::regnamespace"
+          "   THEN oprname::text ELSE format('OPERATOR(%s.%s)', oprnamespace::regnamespace, oprname) END, name),"
+          "   ' AND ' ORDER BY n),"
+          "  string_agg(CASE WHEN confdeltype = 'd' AND adbin IS NOT NULL"
+          "   THEN format('live.%1$s = (%2$s) AND live.%1$s <> old.%1$s', name, pg_get_expr(adbin, 0))"
+          "   WHEN NOT c.attnotnull THEN format('live.%s IS NULL', name) END, ' OR ' ORDER BY n)"
+          "  FROM unnest(conkey, confkey, conpfeqop) WITH ORDINALITY pair(child, parent, equality, n)"
+          "  JOIN pg_attribute c ON (c.attrelid, c.attnum) = (conrelid, child)"
+          "  JOIN pg_attribute p ON (p.attrelid, p.attnum) = (confrelid, parent) JOIN pg_operator o ON o.oid = equality"
+          "  LEFT JOIN pg_attrdef ON (adrelid, adnum) = (conrelid, child) AND c.attgenerated = '',"
+          "  quote_ident(c.attname) name"
+          "  HAVING bool_and(c.attname = ANY ($2::name[]))) pairs"
+          " WHERE contype = 'f' AND conparentid = 0 AND conrelid IN (TABLE above UNION TABLE tree)"
+          " AND coalesce(to_json(k) ->> 'conenforced', 'true')::bool ORDER BY confrelid, k.oid";
 
 /* Without a key, rows are compared as text, since some types have no equality. */
 static void write_missing(struct target *t)
@@ -102,10 +102,10 @@ static void write_missing(struct target *t)
 bool target_add(struct writer *w, const struct table *table, struct buf *notes)
 {
     struct target *t = &w->targets[w->nr];
-    PGresult *facts = RESTORE_QUERY(w->set->cli, w->set->primary, facts_sql, table_live(table, TABLE_OID), table->name,
-                                    table_compared(table, COMPARED_KEY_INDEX),
-                                    table_compared(table, COMPARED_KEY_NUMBERS),
-                                    table_compared(table, COMPARED_ALL_NUMBERS));
+    PGresult *facts =
+        RESTORE_QUERY(w->set->cli, w->set->primary, facts_sql, table_live(table, TABLE_OID), table->name,
+                      table_compared(table, COMPARED_KEY_INDEX), table_compared(table, COMPARED_KEY_NUMBERS),
+                      table_compared(table, COMPARED_ALL_NUMBERS));
 
     if (facts == NULL)
         return false;

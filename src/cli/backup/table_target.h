@@ -8,40 +8,44 @@
 #include "pgquorum/base/buf.h"
 #include "table.h"
 
-enum target_field { LIVE_ROWS, /* for FROM, without the tables that inherit from it */
-                    OLD_ROWS,  /* for FROM, with the live table's types */
-                    LIVE_IS_PARTITIONED,
-                    OLD_FORCES_SECURITY,
-                    NAMES,
-                    NAME_ARRAY,
-                    NAME_CONSTANT, /* an array of the quoted names, in the order of the other lists */
-                    VALUES,
-                    OLD_AS_TEXT,
-                    LIVE_AS_TEXT,
-                    FROM_TEXT,
-                    SAME_KEY,
-                    OLD_KEY, /* without a key, this and the next are the whole row as text */
-                    LIVE_KEY,
-                    KEY_COLUMNS, /* how many values these two have */
-                    OTHER_CONTENTS,
-                    ROW_NAME,
-                    LEFT_OUT,
-                    CAN_CLASH,
-                    REFUSES_ON_CONFLICT,
-                    HAS_TRIGGERS }; /* or rules, that an INSERT fires */
+enum target_field {
+    LIVE_ROWS, /* for FROM, without the tables that inherit from it */
+    OLD_ROWS,  /* for FROM, with the live table's types */
+    LIVE_IS_PARTITIONED,
+    OLD_FORCES_SECURITY,
+    NAMES,
+    NAME_ARRAY,
+    NAME_CONSTANT, /* an array of the quoted names, in the order of the other lists */
+    VALUES,
+    OLD_AS_TEXT,
+    LIVE_AS_TEXT,
+    FROM_TEXT,
+    SAME_KEY,
+    OLD_KEY, /* without a key, this and the next are the whole row as text */
+    LIVE_KEY,
+    KEY_COLUMNS, /* how many values these two have */
+    OTHER_CONTENTS,
+    ROW_NAME,
+    LEFT_OUT,
+    CAN_CLASH,
+    REFUSES_ON_CONFLICT,
+    HAS_TRIGGERS
+}; /* or rules, that an INSERT fires */
 
 /* A foreign key of the live table, whose columns the old rows have. */
-enum key_field { KEY_OID,
-                 KEY_PARENT_ROOT,
-                 KEY_PARENT_NAME,
-                 KEY_PARENT_ROWS,    /* for FROM */
-                 KEY_PARENT_COLUMNS, /* an array */
-                 KEY_NAMES,
-                 KEY_OLD_VALUES,
-                 KEY_IS_GIVEN,  /* the condition that `old` refers to any row */
-                 KEY_LINK,      /* that it refers to `parent` */
-                 KEY_WAS_RESET, /* that `live` has null or the default instead; "" if it cannot have */
-                 KEY_IS_CHECKABLE };
+enum key_field {
+    KEY_OID,
+    KEY_PARENT_ROOT,
+    KEY_PARENT_NAME,
+    KEY_PARENT_ROWS,    /* for FROM */
+    KEY_PARENT_COLUMNS, /* an array */
+    KEY_NAMES,
+    KEY_OLD_VALUES,
+    KEY_IS_GIVEN,  /* the condition that `old` refers to any row */
+    KEY_LINK,      /* that it refers to `parent` */
+    KEY_WAS_RESET, /* that `live` has null or the default instead; "" if it cannot have */
+    KEY_IS_CHECKABLE
+};
 
 struct target {
     const struct table *table;

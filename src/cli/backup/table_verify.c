@@ -32,9 +32,7 @@
 
 #define BEFORE_EACH_ROW "3" /* bits of pg_trigger.tgtype */
 
-enum suspension_field { SUSPENSION_TRIGGERS,
-                        SUSPENSION_BEGIN,
-                        SUSPENSION_END };
+enum suspension_field { SUSPENSION_TRIGGERS, SUSPENSION_BEGIN, SUSPENSION_END };
 
 /* The statements around a fix that let the table $1 take values as they are. For an update ($3), they turn off the
  * BEFORE triggers for each row, and open each identity outside the key $2. To exchange rows, they turn off all
@@ -344,8 +342,9 @@ static void write_added_check(const struct writer *w, struct target *t, const PG
         write_keyless_guard(w, t);
     write_analyze(w, t);
 
-    buf_printf(&body, "DECLARE added_rows bigint; differing text; BEGIN\n"
-                      "    SELECT count(*) INTO added_rows FROM %s live WHERE ",
+    buf_printf(&body,
+               "DECLARE added_rows bigint; differing text; BEGIN\n"
+               "    SELECT count(*) INTO added_rows FROM %s live WHERE ",
                target_fact(t, LIVE_ROWS));
     write_is_marked(w, &body, t, "added");
     buf_printf(&body, ";\n    IF added_rows > 0 THEN\n");

@@ -14,9 +14,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { CONNECT_S = 2,      /* libpq's minimum */
-       JDBC_CONNECT_S = 1, /* in a list of hosts, of which pgJDBC may try a lost one twice */
-       SILENCE_MIN_S = 2 };
+enum {
+    CONNECT_S = 2,      /* libpq's minimum */
+    JDBC_CONNECT_S = 1, /* in a list of hosts, of which pgJDBC may try a lost one twice */
+    SILENCE_MIN_S = 2
+};
 
 /* Returns the virtual IP of a site, or of any site if `site` is NULL; "" if there is none that works. */
 static const char *site_vip(const struct cluster *c, const char *site)

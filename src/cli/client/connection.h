@@ -11,18 +11,18 @@
 
 #define OLD_LIBPQ_ADVICE "A libpq before 13 must omit channel_binding=require."
 
-enum connection_driver { FOR_LIBPQ,
-                         FOR_FRAMEWORK, /* libpq, behind a parser of URLs that knows only one host */
-                         FOR_JDBC,
-                         FOR_NODE,
-                         FOR_GO, /* lib/pq; also pgx, except through PgBouncer */
-                         FOR_PGX,
-                         FOR_ASYNCPG,
-                         FOR_POSTGRES_JS,
-                         FOR_ANY /* one address, and no option but TLS */ };
-enum connection_route { VIA_MEMBERS,
-                        VIA_VIP,
-                        VIA_PGBOUNCER };
+enum connection_driver {
+    FOR_LIBPQ,
+    FOR_FRAMEWORK, /* libpq, behind a parser of URLs that knows only one host */
+    FOR_JDBC,
+    FOR_NODE,
+    FOR_GO, /* lib/pq; also pgx, except through PgBouncer */
+    FOR_PGX,
+    FOR_ASYNCPG,
+    FOR_POSTGRES_JS,
+    FOR_ANY /* one address, and no option but TLS */
+};
+enum connection_route { VIA_MEMBERS, VIA_VIP, VIA_PGBOUNCER };
 
 struct connection {
     enum connection_driver driver;

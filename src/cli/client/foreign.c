@@ -14,14 +14,12 @@
 #include <string.h>
 #include <strings.h>
 
-enum { ADDRESSES_MAX = 4 * MEMBERS_MAX,
-       PROBE_MS = 250, /* every command waits this long while a member's host is down */
+enum {
+    ADDRESSES_MAX = 4 * MEMBERS_MAX,
+    PROBE_MS = 250, /* every command waits this long while a member's host is down */
 };
 
-enum verdict { VERDICT_NONE,
-               VERDICT_SUSPECT,
-               VERDICT_OURS,
-               VERDICT_FOREIGN };
+enum verdict { VERDICT_NONE, VERDICT_SUSPECT, VERDICT_OURS, VERDICT_FOREIGN };
 
 struct address {
     char base[URL_LEN];

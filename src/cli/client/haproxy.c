@@ -124,8 +124,9 @@ static int list_servers(const struct cli *cli, const struct cluster *c, struct s
         if (ret->nr == MEMBERS_MAX)
             return cli_error(cli, "the cluster reports more than %d members", MEMBERS_MAX);
         if (!address_server(cli, member, s))
-            return cli_error(cli, "HAProxy needs a host and a port in postgresql.connect_address and "
-                                  "restapi.connect_address of %s",
+            return cli_error(cli,
+                             "HAProxy needs a host and a port in postgresql.connect_address and "
+                             "restapi.connect_address of %s",
                              member_text(member, "name"));
         name_server(s, member_text(member, "name"), ++ret->nr);
     }
@@ -173,21 +174,22 @@ static void write_head(struct buf *out, int ttl_s)
                "# This host must reach the members' REST ports, which show anybody the cluster's state and\n"
                "# settings, but no passwords or rows.\n",
                HAPROXY_PRIMARY_PORT, HAPROXY_STANDBYS_PORT);
-    buf_printf(out, "global\n"
-                    "    # Keep this above the sum of the two ports' maxconn: the judge needs connections too.\n"
-                    "    maxconn 2100\n"
-                    "    # A reload is safe: the former process, which checks nothing, ends its sessions after ttl.\n"
-                    "    hard-stop-after %ds\n"
-                    "    # Otherwise a second HAProxy could share a port, and mix two clusters' clients or checks.\n"
-                    "    noreuseport\n"
-                    "    max-spread-checks 50ms\n"
-                    "    set-var proc.checks int(0)\n"
-                    "    set-var proc.host hostname\n"
-                    "    # systemd starts HAProxy as root.\n"
-                    ".if defined(NOTIFY_SOCKET)\n"
-                    "    user haproxy\n"
-                    "    group haproxy\n"
-                    ".endif\n",
+    buf_printf(out,
+               "global\n"
+               "    # Keep this above the sum of the two ports' maxconn: the judge needs connections too.\n"
+               "    maxconn 2100\n"
+               "    # A reload is safe: the former process, which checks nothing, ends its sessions after ttl.\n"
+               "    hard-stop-after %ds\n"
+               "    # Otherwise a second HAProxy could share a port, and mix two clusters' clients or checks.\n"
+               "    noreuseport\n"
+               "    max-spread-checks 50ms\n"
+               "    set-var proc.checks int(0)\n"
+               "    set-var proc.host hostname\n"
+               "    # systemd starts HAProxy as root.\n"
+               ".if defined(NOTIFY_SOCKET)\n"
+               "    user haproxy\n"
+               "    group haproxy\n"
+               ".endif\n",
                ttl_s);
     buf_printf(out,
                "\ndefaults\n"

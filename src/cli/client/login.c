@@ -25,25 +25,14 @@ PGconn *connect_as(const struct config *config, struct login login)
     bool can_bind = !pooled && host[0] != '/' && host[0] != '\0'; /* a Unix socket has no TLS */
     char options[SESSION_OPTIONS_LEN];
     const char *const *words = SQL_WORDS(
-        "host", host,
-        "port", NUMBER_TEXT(login.member != NULL ? member_count(login.member, "port") : (uint64_t)login.port),
-        "dbname", login.database != NULL ? login.database : config->postgresql.database,
-        "replication", kind == SESSION_REPLICATION && !pooled ? "true" : NULL,
-        "user", role->username,
-        "password", role->password,
-        "sslmode", role->sslmode,
-        "sslcert", role->sslcert,
-        "sslkey", role->sslkey,
-        "sslpassword", role->sslpassword,
-        "sslrootcert", role->sslrootcert,
-        "sslcrl", role->sslcrl,
-        "sslcrldir", role->sslcrldir,
-        "gssencmode", role->gssencmode,
-        "channel_binding", can_bind ? binding : NULL,
-        "krbsrvname", config->postgresql.krbsrvname,
-        "application_name", "pgquorum check",
-        "connect_timeout", "5",
-        "options", pooled ? NULL : options);
+        "host", host, "port",
+        NUMBER_TEXT(login.member != NULL ? member_count(login.member, "port") : (uint64_t)login.port), "dbname",
+        login.database != NULL ? login.database : config->postgresql.database, "replication",
+        kind == SESSION_REPLICATION && !pooled ? "true" : NULL, "user", role->username, "password", role->password,
+        "sslmode", role->sslmode, "sslcert", role->sslcert, "sslkey", role->sslkey, "sslpassword", role->sslpassword,
+        "sslrootcert", role->sslrootcert, "sslcrl", role->sslcrl, "sslcrldir", role->sslcrldir, "gssencmode",
+        role->gssencmode, "channel_binding", can_bind ? binding : NULL, "krbsrvname", config->postgresql.krbsrvname,
+        "application_name", "pgquorum check", "connect_timeout", "5", "options", pooled ? NULL : options);
 
     snprintf(options, sizeof(options), "-c statement_timeout=%s -c default_transaction_read_only=off",
              login.time_limit != NULL ? login.time_limit : "5s");

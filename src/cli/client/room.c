@@ -32,8 +32,9 @@ static bool has_room(const struct cli *cli, const char *member, const char *what
 
     if (disk == NULL || free_bytes >= needed)
         return true;
-    cli_error(cli, "%s has too little room for the %s: %" PRIu64 " MB are free, and %" PRIu64 " MB are needed, with a "
-                   "reserve",
+    cli_error(cli,
+              "%s has too little room for the %s: %" PRIu64 " MB are free, and %" PRIu64 " MB are needed, with a "
+              "reserve",
               member, what, free_bytes >> 20, (needed >> 20) + 1);
     return false;
 }

@@ -11,8 +11,8 @@
 
 static bool is_for_all(char f[HBA_FIELDS][HBA_FIELD_LEN])
 {
-    return (same_text(f[HBA_TYPE], "host") || same_text(f[HBA_TYPE], "hostssl")) &&
-           same_text(f[HBA_DATABASE], "all") && same_text(f[HBA_USER], "all");
+    return (same_text(f[HBA_TYPE], "host") || same_text(f[HBA_TYPE], "hostssl")) && same_text(f[HBA_DATABASE], "all") &&
+           same_text(f[HBA_USER], "all");
 }
 
 /* A new rule goes last, so that it overrides no other, but before a rule that rejects everybody. Returns whether

@@ -13,17 +13,15 @@
 
 #include <string.h>
 
-enum { POLL_MS = 100,
-       LOADED_POLL_MS = 20,
-       MEMBER_WAIT_MS = 30000, /* outlasts the check of another edit */
-       CHECK_MS = 16000 };
+enum {
+    POLL_MS = 100,
+    LOADED_POLL_MS = 20,
+    MEMBER_WAIT_MS = 30000, /* outlasts the check of another edit */
+    CHECK_MS = 16000
+};
 
 /* What an edit does to one setting, in rising severity. If the members differ, the most severe result is reported. */
-enum result { RESULT_APPLIED,
-              RESULT_RESTART,
-              RESULT_NO_EFFECT,
-              RESULT_UNKNOWN,
-              RESULT_REFUSED };
+enum result { RESULT_APPLIED, RESULT_RESTART, RESULT_NO_EFFECT, RESULT_UNKNOWN, RESULT_REFUSED };
 
 static enum result result_of(const json_t *change)
 {

@@ -42,8 +42,9 @@ static bool keeps_maps(const json_t *patch, const json_t *positions, const json_
 
     if (value == NULL)
         return true;
-    return errmsg_fail(false, errmsg, "%s%s%s %s, which would remove all of its settings. To keep them, %s; to remove "
-                                      "them, write null",
+    return errmsg_fail(false, errmsg,
+                       "%s%s%s %s, which would remove all of its settings. To keep them, %s; to remove "
+                       "them, write null",
                        position, position[0] != '\0' ? ": " : "", path, empty ? "is left empty" : "is not a map",
                        empty ? "delete this key" : "write each line below it as NAME: VALUE");
 }

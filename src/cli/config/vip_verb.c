@@ -13,8 +13,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { POLL_MS = 100,
-       MEMBER_WAIT_MS = 15000 };
+enum { POLL_MS = 100, MEMBER_WAIT_MS = 15000 };
 
 #define CLIENTS_LOSE "Clients of %.*s will lose their connections, and need a new connection string."
 #define NOT_CONFIRMED "%s has not confirmed the change. It gets it when it is back; check with `pgquorum vip`"
@@ -101,8 +100,9 @@ static int choose_members(const struct cli *cli, const struct cluster *c, struct
         if (member_is(member, "role", "witness") || (r->site != NULL && !same_text(site, r->site)))
             continue;
         if (other != NULL && r->host[0] != '\0' && !same_text(member_text(other, "site"), site)) {
-            return cli_usage_error(cli, "%s and %s are in different sites, and each site has its own virtual IP; add "
-                                        "--site NAME",
+            return cli_usage_error(cli,
+                                   "%s and %s are in different sites, and each site has its own virtual IP; add "
+                                   "--site NAME",
                                    member_text(other, "name"), name);
         }
         json_array_insert(r->members, member_is_leader(member) ? 0 : json_array_size(r->members), member);

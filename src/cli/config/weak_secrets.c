@@ -8,14 +8,13 @@
 #include <strings.h>
 
 /* raft.password is a pre-shared key, which anyone who can reach the port may try to guess offline. */
-enum { PASSWORD_MIN = 8,
-       RAFT_PASSWORD_MIN = 16 };
+enum { PASSWORD_MIN = 8, RAFT_PASSWORD_MIN = 16 };
 
 /* Whether the secret comes from the samples and manuals of pgquorum or Patroni, or is a common first choice. */
 bool is_sample(const char *secret)
 {
     static const char *const prefixes[] = {"change-me", "changeme", "change_me", "#FIXME", "a-long-random-"};
-    static const char *const words[] = {"zalando", "patroni", "rep-pass", "rewind_password",
+    static const char *const words[] = {"zalando",  "patroni",  "rep-pass",   "rewind_password",
                                         "password", "postgres", "replicator", "secretpassword"};
 
     return ANY_OF(prefixes, LENGTH_OF(prefixes), prefix, strncasecmp(secret, *prefix, strlen(*prefix)) == 0) ||

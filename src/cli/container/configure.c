@@ -51,8 +51,9 @@ static int describe_host(struct container *c)
     host[strcspn(host, ".")] = '\0';
     name = container_setting(s->cli, "NAME", host);
     if (json_object_get(c->members, name) == NULL) {
-        return setup_fail(s, SETUP_USAGE, "PGQUORUM_MEMBERS does not list this member, %s; add it, or correct "
-                                          "PGQUORUM_NAME",
+        return setup_fail(s, SETUP_USAGE,
+                          "PGQUORUM_MEMBERS does not list this member, %s; add it, or correct "
+                          "PGQUORUM_NAME",
                           name);
     }
     if (volume[0] != '/' || strlen(volume) > SETUP_PATH_LEN / 2 || strchr(volume, '\'') != NULL)
@@ -85,8 +86,9 @@ static int prepare_volume(struct setup *s)
 
     if ((mkdir(s->directory, 0700) != 0 && errno != EEXIST) || chmod(s->directory, 0700) != 0 ||
         (stat(s->data_dir, &st) == 0 && (st.st_mode & S_IWGRP) != 0 && chmod(s->data_dir, 0700) != 0)) {
-        return setup_fail(s, SETUP_FAILED, "cannot use the volume %s: %s. It must be writable for user ID %u, which "
-                                           "must own its contents",
+        return setup_fail(s, SETUP_FAILED,
+                          "cannot use the volume %s: %s. It must be writable for user ID %u, which "
+                          "must own its contents",
                           container_volume(s->cli), strerror(errno), (unsigned)s->uid);
     }
     return 0;
@@ -144,15 +146,17 @@ static int describe_database(struct container *c, json_t *bootstrap)
     int rv;
 
     if (password == NULL ? data_major(s->data_dir) == 0 : strpbrk(password, "\r\n") != NULL) {
-        return setup_fail(s, SETUP_USAGE, "set POSTGRES_PASSWORD or POSTGRES_PASSWORD_FILE to the password of %s, on "
-                                          "one line",
+        return setup_fail(s, SETUP_USAGE,
+                          "set POSTGRES_PASSWORD or POSTGRES_PASSWORD_FILE to the password of %s, on "
+                          "one line",
                           user);
     }
     if (!config_name_valid(user) || role_reserved(user))
         return setup_fail(s, SETUP_USAGE, "POSTGRES_USER: the name %s is reserved or not valid; choose another", user);
     if (!config_name_valid(database) || strchr(database, '=') != NULL || strchr(scripts, '\'') != NULL) {
-        return setup_fail(s, SETUP_USAGE, "expected at most %d bytes without / and = in POSTGRES_DB, and no quotes in "
-                                          "PGQUORUM_INITDB_DIR",
+        return setup_fail(s, SETUP_USAGE,
+                          "expected at most %d bytes without / and = in POSTGRES_DB, and no quotes in "
+                          "PGQUORUM_INITDB_DIR",
                           NAME_LEN - 1);
     }
     rv = store(s, FIRST_START, json_stringn((const char *)first_start, first_start_len), path);

@@ -19,8 +19,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { AFTER_STOP_MS = 100, /* a killed agent's successor must renew the lease in time */
-       AFTER_ERROR_MS = 3000 };
+enum {
+    AFTER_STOP_MS = 100, /* a killed agent's successor must renew the lease in time */
+    AFTER_ERROR_MS = 3000
+};
 
 /* Returns only on failure. `code` is the exit code of the agent before. */
 static int start_agent(struct cli *cli, const char *file, int code)

@@ -19,8 +19,7 @@
 #include <sys/file.h>
 #include <unistd.h>
 
-enum { HOLD_S = 600,
-       POLL_MS = 50 };
+enum { HOLD_S = 600, POLL_MS = 50 };
 
 static int open_directory(const struct cli *cli)
 {

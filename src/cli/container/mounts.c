@@ -95,8 +95,9 @@ int container_check_mounts(struct setup *s)
 
     read_mounts(s->data_dir, &mounts);
     if (!member && (found[0] != '\0' || find_database(volume, found) || find_database(pgdata, found))) {
-        return setup_fail(s, SETUP_FAILED, "%s shows that a database is mounted, so no empty one is created beside it. "
-                                           "Unmount it, and move its contents with pg_dumpall",
+        return setup_fail(s, SETUP_FAILED,
+                          "%s shows that a database is mounted, so no empty one is created beside it. "
+                          "Unmount it, and move its contents with pg_dumpall",
                           found);
     }
     ignored = ignored_place(s, &mounts);
@@ -106,7 +107,8 @@ int container_check_mounts(struct setup *s)
         setup_warn(s, "%s is not used: this member's data is in %s, so keep that volume", ignored, volume);
         return 0;
     }
-    return setup_fail(s, SETUP_USAGE, "%s would not be used, and the data would be lost with the container. Mount the "
-                                      "volume at %s and unset PGDATA, or name its mount point in PGQUORUM_VOLUME",
+    return setup_fail(s, SETUP_USAGE,
+                      "%s would not be used, and the data would be lost with the container. Mount the "
+                      "volume at %s and unset PGDATA, or name its mount point in PGQUORUM_VOLUME",
                       ignored, volume);
 }

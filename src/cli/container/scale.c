@@ -22,11 +22,7 @@
 #include <string.h>
 #include <sys/mman.h>
 
-enum { TIMEOUT_S = 300,
-       REQUEST_MS = 40000,
-       POLL_MS = 500,
-       FD_PATH_LEN = 32,
-       UNFINISHED = -1 };
+enum { TIMEOUT_S = 300, REQUEST_MS = 40000, POLL_MS = 500, FD_PATH_LEN = 32, UNFINISHED = -1 };
 
 struct scaling {
     struct cli *cli;
@@ -163,8 +159,8 @@ static int await_may_stop(struct scaling *s, const struct cluster *c)
         return 0;
     if (cli_call(s->cli, c->base, "GET", "/may-stop", NULL, CLI_CALL_MS, &call))
         why = buf_cstr(&call.answer);
-    snprintf(s->waiting, sizeof(s->waiting), "Waiting until any one member may stop: %.*s.",
-             (int)strcspn(why, "\n"), why);
+    snprintf(s->waiting, sizeof(s->waiting), "Waiting until any one member may stop: %.*s.", (int)strcspn(why, "\n"),
+             why);
     return call.status == 200 ? 0 : UNFINISHED;
 }
 

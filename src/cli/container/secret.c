@@ -45,9 +45,7 @@
 /* A copy of pg_hba.conf. Without a list in postgresql.pg_hba, the agent could not write the owner's rules again. */
 #define SAVED_RULES "config/new-secret-pg_hba.conf"
 
-enum { POLL_MS = 500,
-       REPORT_MS = 30000,
-       CONFIG_MAX = 4 << 20 };
+enum { POLL_MS = 500, REPORT_MS = 30000, CONFIG_MAX = 4 << 20 };
 
 /* ---- the fingerprints ---- */
 
@@ -139,8 +137,9 @@ int container_new_secret(struct container *c)
     if (rv != 0)
         return rv;
     if (!member_is(former, "scope", c->scope)) {
-        return cli_error(cli, "nothing was changed: this volume belongs to the cluster %s, not to %s. Correct "
-                              "PGQUORUM_SCOPE",
+        return cli_error(cli,
+                         "nothing was changed: this volume belongs to the cluster %s, not to %s. Correct "
+                         "PGQUORUM_SCOPE",
                          member_text(former, "scope"), c->scope);
     }
     rv = store_fingerprint(c, NEW_SECRET);
@@ -257,8 +256,9 @@ static void await_passwords(struct container *c, const char *usual, pid_t superv
 
     while (!try_passwords(cli, errmsg) || !restore_configuration(c, usual, errmsg)) {
         if (progress_due(&reported_ms, REPORT_MS)) {
-            setup_warn(&c->setup, "this member admits no clients until the primary has set the passwords of the new "
-                                  "secret, and they have arrived here. The last attempt: %s",
+            setup_warn(&c->setup,
+                       "this member admits no clients until the primary has set the passwords of the new "
+                       "secret, and they have arrived here. The last attempt: %s",
                        errmsg);
         }
         (void)wait_again(&wait);

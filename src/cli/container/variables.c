@@ -22,14 +22,12 @@
 
 /* The secret must be long and slow to derive from, because any client can test guesses offline against a server's
  * certificate. */
-enum { SECRET_MIN = 32,
-       SECRET_DISTINCT_MIN = 9,
-       STRETCH_ROUNDS = 600000 };
+enum { SECRET_MIN = 32, SECRET_DISTINCT_MIN = 9, STRETCH_ROUNDS = 600000 };
 
 /* The first SINGLE_NAMES of these variables hold a single word or line. */
-static const char *const names[] = {"PGQUORUM_SECRET", "POSTGRES_PASSWORD", "POSTGRES_USER", "POSTGRES_DB",
-                                    "PGQUORUM_MEMBERS", "PGQUORUM_SETTINGS", "PGQUORUM_TLS_NAMES",
-                                    "PGQUORUM_INITDB_DIR", "POSTGRES_INITDB_ARGS", "PG_MAJOR"};
+static const char *const names[] = {
+    "PGQUORUM_SECRET",   "POSTGRES_PASSWORD",  "POSTGRES_USER",       "POSTGRES_DB",          "PGQUORUM_MEMBERS",
+    "PGQUORUM_SETTINGS", "PGQUORUM_TLS_NAMES", "PGQUORUM_INITDB_DIR", "POSTGRES_INITDB_ARGS", "PG_MAJOR"};
 enum { SINGLE_NAMES = 4 };
 
 /* NULL if it is unset or empty. */
@@ -142,8 +140,9 @@ static int stretch_secret(struct container *c)
     for (const char *at = secret; *at != '\0'; at++)
         distinct += strchr(secret, *at) == at;
     if (strlen(secret) < SECRET_MIN || distinct < SECRET_DISTINCT_MIN || is_sample(secret)) {
-        return setup_fail(&c->setup, SETUP_USAGE, "set PGQUORUM_SECRET or PGQUORUM_SECRET_FILE to at least %d random "
-                                                  "characters, the same for all members: openssl rand -hex 24",
+        return setup_fail(&c->setup, SETUP_USAGE,
+                          "set PGQUORUM_SECRET or PGQUORUM_SECRET_FILE to at least %d random "
+                          "characters, the same for all members: openssl rand -hex 24",
                           SECRET_MIN);
     }
     snprintf(salt, sizeof(salt), "pgquorum container %s", c->scope);
@@ -168,8 +167,9 @@ int container_open(struct container *c, struct cli *cli)
     for (size_t i = 0; rv == 0 && i < json_array_size(entries); i++)
         rv = add_member(c, json_string_value(json_array_get(entries, i)));
     if (rv == 0 && (json_object_size(c->members) == 0 || json_object_size(c->members) > PROMOTED_VOTERS_MAX)) {
-        rv = setup_fail(&c->setup, SETUP_USAGE, "set PGQUORUM_MEMBERS to the host names of all members (1 to %d), "
-                                                "such as pg1,pg2,pg3",
+        rv = setup_fail(&c->setup, SETUP_USAGE,
+                        "set PGQUORUM_MEMBERS to the host names of all members (1 to %d), "
+                        "such as pg1,pg2,pg3",
                         PROMOTED_VOTERS_MAX);
     }
     return rv == 0 ? stretch_secret(c) : rv;

@@ -28,9 +28,7 @@
 
 #define NOT_SHOWN "it is stored, but %s does not show it; see `pgquorum doctor`, and whether the setting ssl is on"
 #define OTHER_KEY "Use another kind of key, such as RSA or ECDSA P-256"
-enum { ANSWER_S = 3,
-       POLL_MS = 100,
-       WAIT_MS = 60000 };
+enum { ANSWER_S = 3, POLL_MS = 100, WAIT_MS = 60000 };
 
 /* certificate_describe() of what the member presents at this port; NULL if it does not answer with TLS.
  * *ret_broken: the server itself has ended the handshake, as it does if it cannot use its key. */
@@ -206,12 +204,13 @@ static int make_list(const struct cli *cli, const struct cluster *c, json_t *for
         const char *error = chain_handshake_error(member_text(json_array_get(list, i), "pem"));
 
         if (error != NULL) {
-            rv = cli_error(cli,
-                           "nothing was changed: a TLS handshake fails with the certificate for %s: %s. " OTHER_KEY,
-                           names, error);
+            rv =
+                cli_error(cli, "nothing was changed: a TLS handshake fails with the certificate for %s: %s. " OTHER_KEY,
+                          names, error);
         } else if (!is_used(c, alone, json_array_get(list, i))) {
-            rv = cli_error(cli, "nothing was changed: no member's name or address is among the subject alternative "
-                                "names %s. If clients reach every member by one of them, give that with --name",
+            rv = cli_error(cli,
+                           "nothing was changed: no member's name or address is among the subject alternative "
+                           "names %s. If clients reach every member by one of them, give that with --name",
                            names);
         }
     }

@@ -20,9 +20,7 @@
 #include <unistd.h>
 
 /* The wait for a test allows for four deliveries, because mail goes to one recipient after another. */
-enum { POLL_MS = 20,
-       TEST_MS = 120000,
-       SECRET_MS = 10000 };
+enum { POLL_MS = 20, TEST_MS = 120000, SECRET_MS = 10000 };
 
 /* Prints the error if it returns NULL. */
 static json_t *ask(const struct cli *cli, const char *method, const char *path, const json_t *body)
@@ -88,8 +86,9 @@ static int show(const struct cli *cli, const json_t *section)
         json_auto_t *secret = settings_load(cli, id);
 
         cli_say(cli, "%-10s %s", channel_names[kind],
-                id[0] == 0 ? "off" : secret != NULL ? member_text(secret, "shown")
-                                                    : "on, but this member does not have its secret");
+                id[0] == 0       ? "off"
+                : secret != NULL ? member_text(secret, "shown")
+                                 : "on, but this member does not have its secret");
         json_array_append_new(result_list(cli, "channels"),
                               json_pack("{s:s, s:b, s:O?}", "name", channel_names[kind], "on", id[0] != 0, "target",
                                         json_object_get(secret, "shown")));

@@ -13,10 +13,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { PROGRESS_MS = 10000,
-       SILENCE_MS = 60000,
-       POLL_MIN_MS = 20,
-       ATTEMPTS = 50 };
+enum { PROGRESS_MS = 10000, SILENCE_MS = 60000, POLL_MIN_MS = 20, ATTEMPTS = 50 };
 
 void progress_show(const struct cli *cli, struct progress *shown, const json_t *log, const char *waiting)
 {

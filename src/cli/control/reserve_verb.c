@@ -93,8 +93,9 @@ static int change_member(const struct cli *cli, const json_t *member, bool relea
         return cli_error(cli, "%s: %s", name, member_text(after, "error"));
     cli_say(cli, "%s: released %" PRIu64 " MB.", name, member_count(before, "held_bytes") >> 20);
     if (member_flag(after, "unguarded")) {
-        fprintf(cli->io.err, "Warning: %s could not close pg_hba.conf to the applications, and only keeps ending their "
-                             "sessions. Stop them yourself.\n",
+        fprintf(cli->io.err,
+                "Warning: %s could not close pg_hba.conf to the applications, and only keeps ending their "
+                "sessions. Stop them yourself.\n",
                 name);
     }
     return 0;
@@ -159,8 +160,9 @@ static int release(struct cli *cli)
     cluster_auto c = {0};
     int rv;
 
-    if (!sure && prompt_confirm(cli, &sure, "This ends the applications' sessions on all members, and keeps them out "
-                                            "until `pgquorum reserve admit`. Release the reserve?") != 0)
+    if (!sure && prompt_confirm(cli, &sure,
+                                "This ends the applications' sessions on all members, and keeps them out "
+                                "until `pgquorum reserve admit`. Release the reserve?") != 0)
         return 1;
     if (!sure)
         return cli_error(cli, "canceled; nothing was changed");
@@ -194,12 +196,14 @@ static int check_room(const struct cli *cli, const json_t *member)
     if (reserve != NULL)
         return 0;
     if (member_is_leader(member)) {
-        return cli_error(cli, "%s has no room to refill its reserve, so the applications could fill its disk for good. "
-                              "Free more and run CHECKPOINT, or use --force",
+        return cli_error(cli,
+                         "%s has no room to refill its reserve, so the applications could fill its disk for good. "
+                         "Free more and run CHECKPOINT, or use --force",
                          name);
     }
-    return cli_error(cli, "the standby %s has no room to refill its reserve yet. Wait while `pgquorum list` shows it "
-                          "catching up; if it stays full, run `pgquorum reinit %s`. To go on without it, use --force",
+    return cli_error(cli,
+                     "the standby %s has no room to refill its reserve yet. Wait while `pgquorum list` shows it "
+                     "catching up; if it stays full, run `pgquorum reinit %s`. To go on without it, use --force",
                      name, name);
 }
 

@@ -99,9 +99,7 @@ static bool streams_again(const struct cli *cli, const json_t *member)
 
 /* ---- requests to one member ---- */
 
-enum outcome { RESTARTED,
-               SKIPPED,
-               FAILED };
+enum outcome { RESTARTED, SKIPPED, FAILED };
 
 bool restart_request(const struct cli *cli, const json_t *member, const char *body, int wanted,
                      enum text_code *ret_code)

@@ -47,8 +47,7 @@ static int restart_confirm(const struct cli *cli, const json_t *members, const c
                             "fine?",
                             scheduled);
     } else {
-        rv = prompt_confirm(cli, &sure,
-                            "Are you sure you want to schedule restart of members %s at %s?", names,
+        rv = prompt_confirm(cli, &sure, "Are you sure you want to schedule restart of members %s at %s?", names,
                             scheduled);
     }
     if (rv != 0)
@@ -64,13 +63,11 @@ static int restart_version(const struct cli *cli, char *ret, size_t len)
     if (given != NULL)
         snprintf(ret, len, "%s", given);
     else if (!cli_flag(cli, "force") &&
-             prompt_text(cli,
-                         "Restart if the PostgreSQL version is less than provided (e.g. 9.5.2) ",
-                         "", ret, len) != 0)
+             prompt_text(cli, "Restart if the PostgreSQL version is less than provided (e.g. 9.5.2) ", "", ret, len) !=
+                 0)
         return 1;
     if (ret[0] != '\0' && !version_valid(ret)) {
-        return cli_error(cli, "Invalid PostgreSQL version format: X.Y or X.Y.Z is accepted: %s",
-                         ret);
+        return cli_error(cli, "Invalid PostgreSQL version format: X.Y or X.Y.Z is accepted: %s", ret);
     }
     return 0;
 }

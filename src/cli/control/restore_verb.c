@@ -281,8 +281,9 @@ static int undo(struct restore *r)
 
     if (transition(r, "keeper")[0] == '\0')
         return cli_error(r->cli, "the restore has not switched, or no member has kept the former data");
-    cli_say(r->cli, "Undoing DISCARDS all that was committed since the switch of %s, and empties unlogged tables.\n"
-                    "Subscriptions stay disabled, and consumers of replication slots must start over.",
+    cli_say(r->cli,
+            "Undoing DISCARDS all that was committed since the switch of %s, and empties unlogged tables.\n"
+            "Subscriptions stay disabled, and consumers of replication slots must start over.",
             copy_time_text(data(r).switched_us, time));
     cli_say(r->cli, ONE_DISK_NOTICE);
     if (request(r, UNDO_REQUEST, "Return to the former data?") != 0)
@@ -628,8 +629,9 @@ static int prepare_for_table(struct restore *r, json_t *arguments, uint64_t data
     if (!may_restore(own))
         return cli_error(r->cli, "run this on a member that may become the primary");
     if (in_place && (member_is_leader(own) || other_standbys == 0)) {
-        return cli_error(r->cli, "--in-place would overwrite the %s. Run it on one of two standbys, or see "
-                                 "docs/restore/rows.md#if-there-is-too-little-room",
+        return cli_error(r->cli,
+                         "--in-place would overwrite the %s. Run it on one of two standbys, or see "
+                         "docs/restore/rows.md#if-there-is-too-little-room",
                          member_is_leader(own) ? "primary" : "only standby");
     }
     if (!in_place) {

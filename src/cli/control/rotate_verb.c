@@ -51,8 +51,8 @@ static int choose_parts(struct cli *cli, bool ret[ROTATION_PARTS])
             return cli_usage_error(cli, "Expected raft, api, database or authority.");
         ret[part] = true;
     }
-    if (cli_flag(cli, "finish") && (cli->args.texts_nr > ret[PART_AUTHORITY] || cli_flag(cli, "postgres") ||
-                                    cli_flag(cli, "done-by-hand")))
+    if (cli_flag(cli, "finish") &&
+        (cli->args.texts_nr > ret[PART_AUTHORITY] || cli_flag(cli, "postgres") || cli_flag(cli, "done-by-hand")))
         return cli_usage_error(cli, "--finish only completes the change of the authority.");
     for (unsigned part = 0; part < ROTATION_PARTS && cli->args.texts_nr == 0; part++)
         ret[part] = part == PART_AUTHORITY || !cli_flag(cli, "finish");
@@ -181,8 +181,9 @@ static int confirm(const struct cli *cli, const struct cluster *c, const bool pa
                      "roles and authority; see docs/standby-cluster.md#after-a-rotation");
     }
     if (parts[PART_AUTHORITY] && cli_flag(cli, "finish")) {
-        cli_say(cli, "Warning: clients that verify the server by the old authority are locked out, unless they have "
-                     "today's %s.",
+        cli_say(cli,
+                "Warning: clients that verify the server by the old authority are locked out, unless they have "
+                "today's %s.",
                 managed_clients_file(cli->config, (char[PATH_MAX]){0}));
     } else if (parts[PART_AUTHORITY] && cli_flag(cli, "now")) {
         cli_say(cli, "Warning: --now locks out clients that verify the server by the old authority, until you give "
@@ -193,8 +194,9 @@ static int confirm(const struct cli *cli, const struct cluster *c, const bool pa
     cli_say(cli, "These members get the new secrets. Remove first any that you do not know:");
     EACH_ITEM(cluster_members(c), member)
         cli_say(cli, "  %-20s %s", member_text(member, "name"), member_text(member, "api_url"));
-    if (prompt_confirm(cli, &yes, "Rotate? Your own programs are locked out if they use an old secret, such as the "
-                                  "API password or the replication role") != 0)
+    if (prompt_confirm(cli, &yes,
+                       "Rotate? Your own programs are locked out if they use an old secret, such as the "
+                       "API password or the replication role") != 0)
         return 1;
     return yes ? 0 : cli_error(cli, "nothing was changed");
 }
@@ -208,8 +210,9 @@ static void conclude(const struct cli *cli, const struct cluster *c, const json_
         bool named = json_object_get(arguments, rotation_parts[part]) != NULL;
 
         if (part == PART_AUTHORITY && json_given(arguments, "trust_only") != NULL) {
-            cli_say(cli, "Not rotated yet: authority. The members trust a new one, but still use the old one. Give "
-                         "clients that verify the server %s, which has both, then run `pgquorum rotate --finish`.",
+            cli_say(cli,
+                    "Not rotated yet: authority. The members trust a new one, but still use the old one. Give "
+                    "clients that verify the server %s, which has both, then run `pgquorum rotate --finish`.",
                     clients_file);
         } else if (member_text(arguments, rotation_parts[part])[0] != '\0') {
             cli_say(cli, "Rotated: %s", rotation_parts[part]);

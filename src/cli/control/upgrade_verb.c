@@ -92,8 +92,9 @@ static int status(struct upgrade *u)
         cli_say(u->cli, "An upgrade to PostgreSQL %u is in progress; follow it: pgquorum procedure attach",
                 new_major(u));
     } else if (is_open(u) && is_at(u, UPGRADE_READY)) {
-        cli_say(u->cli, "An upgrade to PostgreSQL %u was checked but not confirmed; start it again, or: pgquorum "
-                        "upgrade cancel",
+        cli_say(u->cli,
+                "An upgrade to PostgreSQL %u was checked but not confirmed; start it again, or: pgquorum "
+                "upgrade cancel",
                 new_major(u));
     } else if (is_open(u) && keeper_is_lost(u->cli, &u->cluster)) {
         cli_say(u->cli, "Bring its disk back, or: pgquorum upgrade finish");
@@ -135,9 +136,10 @@ static int cancel(struct upgrade *u)
 {
     if (!rolling_back(u))
         return request(u, CANCEL_REQUEST);
-    cli_say(u->cli, "Canceling the rollback DISCARDS all that was committed since then. %s becomes the primary, with "
-                    "PostgreSQL %u.\nA subscription that you have enabled since then resumes WITHOUT the rows that it "
-                    "has received meanwhile; copy its tables again.",
+    cli_say(u->cli,
+            "Canceling the rollback DISCARDS all that was committed since then. %s becomes the primary, with "
+            "PostgreSQL %u.\nA subscription that you have enabled since then resumes WITHOUT the rows that it "
+            "has received meanwhile; copy its tables again.",
             member_text(transition(u), "keeper"), new_major(u));
     if (!confirmed(u, "Cancel the rollback?"))
         return cli_error(u->cli, "not confirmed; see `pgquorum upgrade status`");
@@ -158,8 +160,9 @@ static int finish(struct upgrade *u)
         return 1;
     if (back)
         return status(u);
-    cli_say(u->cli, "The upgrade to PostgreSQL %u is finished. Keep the packages of %u until `pgquorum list` shows "
-                    "every member streaming. Backups of the Raft state from before the upgrade are obsolete.",
+    cli_say(u->cli,
+            "The upgrade to PostgreSQL %u is finished. Keep the packages of %u until `pgquorum list` shows "
+            "every member streaming. Backups of the Raft state from before the upgrade are obsolete.",
             new_major(u), old_major(u));
     return 0;
 }
@@ -222,8 +225,7 @@ static int add_partners(const struct upgrade *u, json_t *arguments)
 {
     const struct cli *cli = u->cli;
     const char *named = cli_text(cli, "keeper");
-    const char *name = named != NULL ? named : cli_flag(cli, "no-keeper") ? ""
-                                                                          : choose_keeper(u);
+    const char *name = named != NULL ? named : cli_flag(cli, "no-keeper") ? "" : choose_keeper(u);
     bool standby = other_standbys(u, name) > 0;
 
     if (named != NULL && (cli_flag(cli, "no-keeper") || !member_is_ready(cluster_member(&u->cluster, named))))
@@ -283,8 +285,9 @@ static void explain_cover(const struct upgrade *u)
     if (data(u).stale_indexes[0] != '\0' && given(u).max_pause == 0) {
         cli_say(u->cli, "After the conversion, the pause lasts for as long as the rebuild of indexes advances.");
     } else if (data(u).stale_indexes[0] != '\0') {
-        cli_say(u->cli, "If it reaches that after the conversion, clients return to PostgreSQL %u, and their queries "
-                        "do without the indexes that are not rebuilt yet.",
+        cli_say(u->cli,
+                "If it reaches that after the conversion, clients return to PostgreSQL %u, and their queries "
+                "do without the indexes that are not rebuilt yet.",
                 new_major(u));
     }
 }
@@ -293,8 +296,9 @@ static int judge_indexes(const struct upgrade *u)
 {
     if (data(u).committed_us == 0 || data(u).rolled_back || data(u).stale_indexes[0] == '\0')
         return 0;
-    return cli_error(u->cli, "these indexes were not rebuilt, so they answer no query and may accept duplicates: %s; "
-                             "`pgquorum doctor` says how to rebuild them",
+    return cli_error(u->cli,
+                     "these indexes were not rebuilt, so they answer no query and may accept duplicates: %s; "
+                     "`pgquorum doctor` says how to rebuild them",
                      data(u).stale_indexes);
 }
 
@@ -327,8 +331,9 @@ static int start(struct upgrade *u)
     if (rv == 0 && is_open(u))
         rv = cli_error(u->cli, "another upgrade has not ended; see `pgquorum upgrade status`");
     if (rv == 0 && cluster_unreachable_site(&u->cluster) != NULL) {
-        cli_say(u->cli, "Warning: the site %s is unreachable. After an upgrade its members need new base backups, and "
-                        "until then it cannot take over.",
+        cli_say(u->cli,
+                "Warning: the site %s is unreachable. After an upgrade its members need new base backups, and "
+                "until then it cannot take over.",
                 cluster_unreachable_site(&u->cluster));
     }
     if (rv == 0)

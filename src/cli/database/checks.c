@@ -38,8 +38,9 @@ static void need_locale(json_t *locales, const char *locale, const char *whose)
 /* The options that define a locale, from a list of NAME = VALUE. Every version knows LC_COLLATE and LC_CTYPE. */
 static json_t *read_options(const char *at)
 {
-    static const char *const wanted[] = {"encoding", "lc_collate", "lc_ctype", "locale_provider", "provider",
-                                         "icu_locale", "icu_rules", "builtin_locale", NULL};
+    static const char *const wanted[] = {"encoding",        "lc_collate",     "lc_ctype",
+                                         "locale_provider", "provider",       "icu_locale",
+                                         "icu_rules",       "builtin_locale", NULL};
     char key[NAME_LEN], value[VALUE_LEN];
     json_t *options = json_object();
 
@@ -166,12 +167,14 @@ static void check_version(struct import *im, unsigned theirs)
     if (theirs <= ours)
         return;
     if (im->source.kind == SOURCE_SERVER) {
-        db_fail(im->setup, "the source has PostgreSQL %u, but this cluster has %u. Install the newer one on every "
-                           "member, and run `sudo pgquorum upgrade --to %u` first",
+        db_fail(im->setup,
+                "the source has PostgreSQL %u, but this cluster has %u. Install the newer one on every "
+                "member, and run `sudo pgquorum upgrade --to %u` first",
                 theirs, ours, theirs);
     } else {
-        setup_warn(im->setup, "the dump is from PostgreSQL %u, but this cluster has %u. If it does not load, run "
-                              "`sudo pgquorum upgrade --to %u` first",
+        setup_warn(im->setup,
+                   "the dump is from PostgreSQL %u, but this cluster has %u. If it does not load, run "
+                   "`sudo pgquorum upgrade --to %u` first",
                    theirs, ours, theirs);
     }
 }
@@ -281,8 +284,9 @@ static json_t *unmet_needs(struct setup *s, const json_t *member, const char *ne
         if (call.status != 503 && call.status != 429) /* its PostgreSQL has just started, or another check runs */
             break;
     } while (wait_again(&wait));
-    setup_warn(s, "the locales and extensions of %s were not checked, because it does not answer. Run "
-                  "`pgquorum doctor` when it is back",
+    setup_warn(s,
+               "the locales and extensions of %s were not checked, because it does not answer. Run "
+               "`pgquorum doctor` when it is back",
                member_text(member, "name"));
     return NULL;
 }
@@ -290,8 +294,9 @@ static json_t *unmet_needs(struct setup *s, const json_t *member, const char *ne
 static void check_cron(struct import *im)
 {
     if (json_given(im->contents.extensions, "pg_cron") != NULL &&
-        !DB_ANY(&im->control, "SELECT FROM pg_settings WHERE name = 'cron.database_name'"
-                              " AND (setting = $1 OR setting IN (SELECT datname FROM pg_database))",
+        !DB_ANY(&im->control,
+                "SELECT FROM pg_settings WHERE name = 'cron.database_name'"
+                " AND (setting = $1 OR setting IN (SELECT datname FROM pg_database))",
                 im->name)) {
         db_fail(im->setup, "the database uses pg_cron, which this cluster does not run. Set it up as the manual's "
                            "tasks/extensions.md shows, and repeat the command");
@@ -315,8 +320,9 @@ static void check_needs(struct setup *s, const struct cluster *c, const json_t *
         }
     }
     if (extensions) {
-        buf_printf(&text, "Install each extension's package on those hosts; `apt search postgresql-%d-` lists them. "
-                          "Or leave one out with --exclude-extension NAME.\n",
+        buf_printf(&text,
+                   "Install each extension's package on those hosts; `apt search postgresql-%d-` lists them. "
+                   "Or leave one out with --exclude-extension NAME.\n",
                    major);
     }
     if (locales) {
@@ -365,8 +371,9 @@ void check_limits(struct import *im)
     buf_auto lower = {.max = STATEMENT_MAX};
 
     for (int i = 0; i < PQntuples(theirs); i++) {
-        result_auto *ours = DB_ROWS(&im->control, "SELECT current_setting(name) FROM pg_settings"
-                                                  " WHERE name = $1 AND setting::bigint < $2",
+        result_auto *ours = DB_ROWS(&im->control,
+                                    "SELECT current_setting(name) FROM pg_settings"
+                                    " WHERE name = $1 AND setting::bigint < $2",
                                     PQgetvalue(theirs, i, 0), PQgetvalue(theirs, i, 1));
 
         if (PQntuples(ours) > 0) {
@@ -375,8 +382,9 @@ void check_limits(struct import *im)
         }
     }
     if (lower.len > 0) {
-        setup_warn(im->setup, "some settings are lower here:\n%sIf the application needs one, raise it with `sudo "
-                              "pgquorum edit-config -p NAME=VALUE`",
+        setup_warn(im->setup,
+                   "some settings are lower here:\n%sIf the application needs one, raise it with `sudo "
+                   "pgquorum edit-config -p NAME=VALUE`",
                    buf_cstr(&lower));
     }
 }

@@ -110,8 +110,9 @@ void cron_schedule_jobs(struct import *im)
     EACH_ITEM(im->cron_jobs, job)
         schedule_job(&db, job);
     if (json_array_size(im->cron_jobs) > 0 && !db_failed(im->setup)) {
-        setup_warn(im->setup, "pg_cron's jobs are turned off. They are in the table cron.job of the database %s. Turn "
-                              "each on there with SELECT cron.alter_job(JOBID, active := true)",
+        setup_warn(im->setup,
+                   "pg_cron's jobs are turned off. They are in the table cron.job of the database %s. Turn "
+                   "each on there with SELECT cron.alter_job(JOBID, active := true)",
                    result_text(home, 0, 0));
     }
 }

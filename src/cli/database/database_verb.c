@@ -55,12 +55,8 @@ static int create(struct setup *s, const struct cluster *c, const char *name)
 static int list(struct setup *s, const struct cluster *c, const char *unused)
 {
     static const struct column columns[] = {
-        {.title = "Database"},
-        {.title = "Owner"},
-        {.title = "Size", .right = true},
-        {.title = "Encoding"},
-        {.title = "Locale"},
-        {.title = "Sessions", .right = true},
+        {.title = "Database"}, {.title = "Owner"},  {.title = "Size", .right = true},
+        {.title = "Encoding"}, {.title = "Locale"}, {.title = "Sessions", .right = true},
     };
     db_auto db = {.setup = s, .purpose = "list the databases"};
     json_auto_t *table = NULL, *imports = NULL;
@@ -149,8 +145,9 @@ static void open_any_superuser(struct db *db, const struct cluster *c)
     db_attach(db, connect_locally(s->cli->config, &(struct config_role){.username = s->user}));
     as_user = DB_TRY(db, usable);
     if (PQntuples(as_user) == 0) {
-        db_fail(s, "cannot log in to the primary as a superuser. Run this on the primary's host, where `sudo -u %s "
-                   "psql` must work",
+        db_fail(s,
+                "cannot log in to the primary as a superuser. Run this on the primary's host, where `sudo -u %s "
+                "psql` must work",
                 s->user);
     }
 }
@@ -161,8 +158,9 @@ static void repair_role(struct db *db, const struct config_role *role, const cha
         return;
     DB_EXECUTE(db, "SELECT format('CREATE ROLE %I', $1::text) WHERE to_regrole(quote_ident($1)) IS NULL",
                role->username);
-    DB_EXECUTE(db, "SELECT format('ALTER ROLE %I LOGIN %s CONNECTION LIMIT -1 VALID UNTIL ''infinity''', $1::text,"
-                   " $2::text)",
+    DB_EXECUTE(db,
+               "SELECT format('ALTER ROLE %I LOGIN %s CONNECTION LIMIT -1 VALID UNTIL ''infinity''', $1::text,"
+               " $2::text)",
                role->username, attribute);
     if (role->password != NULL)
         password_set(db, role->username, role->password);

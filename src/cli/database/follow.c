@@ -71,8 +71,9 @@ void follow_report(struct import *im)
     json_add_text(s->result, "slot", im->follow.name);
     if (json_given(cluster_leader(&now), "subscriptions_at_risk") != NULL)
         setup_warn(s, "the subscription waits for no standby, so a failover voids this import. A switchover does not");
-    setup_say(s, "The copy is loaded, and now follows the source. `pgquorum database list` shows its lag.\n"
-                 "Change no definitions at the source meanwhile. It keeps WAL for the slot %s.",
+    setup_say(s,
+              "The copy is loaded, and now follows the source. `pgquorum database list` shows its lag.\n"
+              "Change no definitions at the source meanwhile. It keeps WAL for the slot %s.",
               im->follow.name);
     say_command(im, "When the lag is small, stop the application, and run:", "--finish");
     say_command(im, "To give up, and remove the slot:", "--cancel");
@@ -198,8 +199,9 @@ static bool standby_has_all(struct import *im)
         return true;
     names = json_dumps(members, 0);
     do {
-        result_auto *found = DB_TRY(&im->control, "SELECT FROM pg_stat_replication WHERE flush_lsn >= $1"
-                                                  " AND application_name IN (SELECT json_array_elements_text($2))",
+        result_auto *found = DB_TRY(&im->control,
+                                    "SELECT FROM pg_stat_replication WHERE flush_lsn >= $1"
+                                    " AND application_name IN (SELECT json_array_elements_text($2))",
                                     result_text(end, 0, 0), names);
 
         if (!result_ok(found) || PQntuples(found) > 0)
@@ -212,10 +214,11 @@ void follow_report_end(struct import *im)
 {
     result_auto *name = DB_TRY(&im->control, "SELECT quote_ident($1)", im->contents.name);
 
-    setup_say(im->setup, "\nWrites at the source no longer arrive here. To bar them, run this there:\n"
-                         "    ALTER DATABASE %s SET default_transaction_read_only = on;\n"
-                         "    ALTER DATABASE %s CONNECTION LIMIT 0;\n"
-                         "This cluster's WAL and backups have the password of the source's login. Change it there.",
+    setup_say(im->setup,
+              "\nWrites at the source no longer arrive here. To bar them, run this there:\n"
+              "    ALTER DATABASE %s SET default_transaction_read_only = on;\n"
+              "    ALTER DATABASE %s CONNECTION LIMIT 0;\n"
+              "This cluster's WAL and backups have the password of the source's login. Change it there.",
               result_text(name, 0, 0), result_text(name, 0, 0));
 }
 
@@ -225,14 +228,16 @@ void follow_report_end(struct import *im)
 static bool open_home(struct import *im, struct db *home)
 {
     cluster_auto now = {.document = setup_get(im->setup, "/cluster")};
-    result_auto *found = DB_TRY(&im->control, "SELECT datname FROM pg_subscription"
-                                              " JOIN pg_database d ON d.oid = subdbid WHERE subname = $1",
+    result_auto *found = DB_TRY(&im->control,
+                                "SELECT datname FROM pg_subscription"
+                                " JOIN pg_database d ON d.oid = subdbid WHERE subname = $1",
                                 im->follow.name);
 
     if (PQntuples(found) == 0)
         return result_ok(found);
-    (void)DB_TRY_EXECUTE(&im->control, "SELECT format('ALTER DATABASE %I ALLOW_CONNECTIONS true', datname)"
-                                       " FROM pg_database WHERE datname = $1 AND NOT datallowconn",
+    (void)DB_TRY_EXECUTE(&im->control,
+                         "SELECT format('ALTER DATABASE %I ALLOW_CONNECTIONS true', datname)"
+                         " FROM pg_database WHERE datname = $1 AND NOT datallowconn",
                          im->follow.name);
     db_attach(home, db_connect(im->setup, (struct login){.member = cluster_leader(&now),
                                                          .database = result_text(found, 0, 0),

@@ -134,8 +134,9 @@ static void warn_of_restrictions(struct import *im)
     if (!result_ok(fixes))
         setup_warn(im->setup, "cannot check whether the database's settings allow writes");
     for (int i = 0; i < PQntuples(fixes); i++) {
-        setup_warn(im->setup, "a setting keeps %s from writing to the database. To lift it, run this in `sudo pgquorum "
-                              "psql`: %s;",
+        setup_warn(im->setup,
+                   "a setting keeps %s from writing to the database. To lift it, run this in `sudo pgquorum "
+                   "psql`: %s;",
                    im->owner, PQgetvalue(fixes, i, 0));
     }
 }
@@ -149,8 +150,9 @@ static void report(struct import *im)
     if (im->left_out.len > 0) {
         json_object_set_new(s->result, "left_out_file", json_string(left_out_path(im, path)));
         append_shell_words(&command, SQL_WORDS("sudo", "pgquorum", "psql", "-d", im->name, "-v", "ON_ERROR_STOP=1"));
-        setup_warn(s, "some statements were left out, because they need a superuser or have failed. Read them in %s, "
-                      "and run those that you want and trust with `%s`",
+        setup_warn(s,
+                   "some statements were left out, because they need a superuser or have failed. Read them in %s, "
+                   "and run those that you want and trust with `%s`",
                    path, buf_cstr(&command));
     }
     source_warn_of_writes(im);
@@ -196,15 +198,9 @@ static const import_step preparing[] = {
 };
 
 static const import_step checking[] = {
-    source_dump,
-    load_dump,
-    load_forced_security,
-    stage_close_to_code,
-    handover_try,
-    roles_foresee_hidden_rows,
-    stage_discard,
-    report_check,
-    NULL,
+    source_dump,         load_dump,    load_forced_security,
+    stage_close_to_code, handover_try, roles_foresee_hidden_rows,
+    stage_discard,       report_check, NULL,
 };
 
 static const import_step importing[] = {
@@ -228,18 +224,9 @@ static const import_step importing[] = {
 
 /* The handover is tried here too, so that it is unlikely to fail when the application is stopped. */
 static const import_step following[] = {
-    roles_create,
-    follow_await_agents,
-    publisher_begin,
-    unchanged_remember,
-    source_dump,
-    load_dump,
-    source_compare_rows,
-    analyze,
-    handover_try,
-    subscription_start,
-    follow_report,
-    NULL,
+    roles_create, follow_await_agents, publisher_begin,     unchanged_remember,
+    source_dump,  load_dump,           source_compare_rows, analyze,
+    handover_try, subscription_start,  follow_report,       NULL,
 };
 
 /* S322. A client may also come and go between two looks for clients. So all that was brought is read again, and the

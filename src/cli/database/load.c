@@ -189,13 +189,13 @@ static const char extension_grants_sql[] =
  * in the database. So this session begins with the default one, and the schemas of the required extensions. */
 static void open_for_extension(struct import *im, struct db *db, const char *name)
 {
-    result_auto *settings = DB_ROWS(
-        &im->superuser,
-        ("SELECT 'synchronous_commit', 'off' UNION ALL SELECT 'search_path',"
-         "  concat_ws(', ', '\"$user\", public', string_agg(DISTINCT extnamespace::regnamespace::text, ', '))"
-         " FROM pg_extension WHERE extnamespace::regnamespace::text NOT IN ('public', 'pg_catalog')"
-         " AND extname IN (SELECT unnest(requires) FROM pg_available_extension_versions WHERE name = $1)"),
-        name);
+    result_auto *settings =
+        DB_ROWS(&im->superuser,
+                ("SELECT 'synchronous_commit', 'off' UNION ALL SELECT 'search_path',"
+                 "  concat_ws(', ', '\"$user\", public', string_agg(DISTINCT extnamespace::regnamespace::text, ', '))"
+                 " FROM pg_extension WHERE extnamespace::regnamespace::text NOT IN ('public', 'pg_catalog')"
+                 " AND extname IN (SELECT unnest(requires) FROM pg_available_extension_versions WHERE name = $1)"),
+                name);
 
     import_open_again(db, &im->superuser, im->stage, settings);
 }
@@ -388,12 +388,13 @@ void load_forced_security(struct import *im)
 /* ---- archives ---- */
 
 /* An archive is loaded in these parts. We run the first and the last as scripts, and pg_restore the others. */
-enum part { PART_BEFORE,
-            PART_ROWS,
-            PART_INDEXES,
-            PART_FOREIGN_KEYS,
-            PART_AFTER,
-            PARTS,
+enum part {
+    PART_BEFORE,
+    PART_ROWS,
+    PART_INDEXES,
+    PART_FOREIGN_KEYS,
+    PART_AFTER,
+    PARTS,
 };
 
 struct division {
@@ -481,8 +482,9 @@ static struct tool print_part(struct import *im, const char *list)
 
 static bool restore_part(struct import *im, const char *list, const char *jobs, bool may_fail)
 {
-    const char *const restore[] = {"pg_restore", "--no-password", "--no-owner", "--no-tablespaces", "-L", list,
-                                   "--jobs", jobs, "--dbname", im->stage, im->source.archive, NULL};
+    const char *const restore[] = {
+        "pg_restore", "--no-password", "--no-owner", "--no-tablespaces", "-L", list, "--jobs",
+        jobs,         "--dbname",      im->stage,    im->source.archive, NULL};
     json_auto_t *options = json_array();
     struct tool tool;
 

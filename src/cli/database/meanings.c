@@ -52,8 +52,9 @@ void meanings_read_source(struct import *im)
         if (find_meaning(name) == NULL)
             continue;
         if (text_listed(of_login, PQgetvalue(all, i, 2))) {
-            setup_warn(im->setup, "this login has its own %s, which hides the source's. If other roles rely on that, "
-                                  "set it afterwards with ALTER DATABASE",
+            setup_warn(im->setup,
+                       "this login has its own %s, which hides the source's. If other roles rely on that, "
+                       "set it afterwards with ALTER DATABASE",
                        name);
         } else if (starts_with(name, "lc_") && cli_flag(im->setup->cli, "locale")) {
             setup_warn(im->setup, "with --locale, the source's %s '%s' is not carried over", name, value);
@@ -101,8 +102,9 @@ void meanings_compare(struct import *im)
             buf_printf(&assumed, "    %s = '%s'\n", meaning->name, ours);
     }
     if (assumed.len > 0) {
-        setup_say(im->setup, "A dump lacks the old server's settings, so this cluster's are assumed:\n%sIf the old "
-                             "server had others, set them with ALTER DATABASE before the application starts.",
+        setup_say(im->setup,
+                  "A dump lacks the old server's settings, so this cluster's are assumed:\n%sIf the old "
+                  "server had others, set them with ALTER DATABASE before the application starts.",
                   buf_cstr(&assumed));
     }
 }

@@ -19,10 +19,10 @@
 
 void omitted_report_size(struct import *im)
 {
-    result_auto *sizes = source_query(
-        im, "SELECT (SELECT coalesce(sum(pg_table_size(c.oid)), 0)" OMITTED_TABLES "),"
-            " (SELECT count(*) FROM pg_largeobject_metadata), pg_table_size('pg_largeobject'),"
-            " (SELECT coalesce(sum(pg_total_relation_size(c.oid)), 0)" FILLED_VIEWS ")");
+    result_auto *sizes =
+        source_query(im, "SELECT (SELECT coalesce(sum(pg_table_size(c.oid)), 0)" OMITTED_TABLES "),"
+                         " (SELECT count(*) FROM pg_largeobject_metadata), pg_table_size('pg_largeobject'),"
+                         " (SELECT coalesce(sum(pg_total_relation_size(c.oid)), 0)" FILLED_VIEWS ")");
     uint64_t copied = result_number(sizes, 0, 0) + (result_number(sizes, 0, 1) > 0 ? result_number(sizes, 0, 2) : 0);
     uint64_t refreshed = result_number(sizes, 0, 3), compared = lookalikes_size(im);
 
@@ -31,12 +31,14 @@ void omitted_report_size(struct import *im)
     json_add(im->setup->result, "finish_copies_bytes", json_integer((json_int_t)copied));
     json_add(im->setup->result, "finish_refreshes_bytes", json_integer((json_int_t)refreshed));
     json_add(im->setup->result, "finish_compares_bytes", json_integer((json_int_t)compared));
-    setup_say(im->setup, "While the application is stopped, --finish will copy %.1f MB (unlogged tables, extensions' "
-                         "tables and %s large object(s)), and refresh %.1f MB of materialized views.",
+    setup_say(im->setup,
+              "While the application is stopped, --finish will copy %.1f MB (unlogged tables, extensions' "
+              "tables and %s large object(s)), and refresh %.1f MB of materialized views.",
               (double)copied / (1 << 20), result_text(sizes, 0, 1), (double)refreshed / (1 << 20));
     if (compared > 0) {
-        setup_say(im->setup, "It will also compare %.1f MB of tables without a primary key, in which equal values may "
-                             "differ, as 1.0 and 1.00 do. A primary key avoids that.",
+        setup_say(im->setup,
+                  "It will also compare %.1f MB of tables without a primary key, in which equal values may "
+                  "differ, as 1.0 and 1.00 do. A primary key avoids that.",
                   (double)compared / (1 << 20));
     }
 }
@@ -65,8 +67,9 @@ static void bring_sequences(struct import *im)
 {
     json_replace(&im->follow.sequences, read_sequences(im));
     EACH_ITEM(im->follow.sequences, batch) {
-        DB_RUN(&im->loader, "SELECT count(setval(name::regclass, last_value, is_called))"
-                            " FROM json_to_recordset($1) s (name text, last_value bigint, is_called boolean)",
+        DB_RUN(&im->loader,
+               "SELECT count(setval(name::regclass, last_value, is_called))"
+               " FROM json_to_recordset($1) s (name text, last_value bigint, is_called boolean)",
                json_string_value(batch));
     }
 }
@@ -112,8 +115,9 @@ static void bring_rows(struct import *im)
 {
     json_auto_t *options = choose_rows(im);
 
-    DB_EXECUTE(&im->superuser, "SELECT format('GRANT DELETE ON %s TO %I', c.oid::regclass, $1::text)"
-                               " FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig) WHERE relkind = 'r'",
+    DB_EXECUTE(&im->superuser,
+               "SELECT format('GRANT DELETE ON %s TO %I', c.oid::regclass, $1::text)"
+               " FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig) WHERE relkind = 'r'",
                im->stage);
     DB_EXECUTE(&im->loader, clearing_sql, im->stage, im->cron_jobs != NULL ? "true" : "false");
     EACH_ITEM(im->follow.wrong_tables, table)
@@ -158,8 +162,9 @@ static void refresh_views(struct import *im)
     json_auto_t *waiting = json_array();
     size_t before;
 
-    DB_EXECUTE(&im->loader, "SELECT format('REFRESH MATERIALIZED VIEW %s WITH NO DATA', oid::regclass) FROM pg_class"
-                            " WHERE relkind = 'm' AND relowner = $1::regrole",
+    DB_EXECUTE(&im->loader,
+               "SELECT format('REFRESH MATERIALIZED VIEW %s WITH NO DATA', oid::regclass) FROM pg_class"
+               " WHERE relkind = 'm' AND relowner = $1::regrole",
                im->stage);
     for (int i = 0; i < PQntuples(filled); i++)
         json_array_append_new(waiting, json_string_nocheck(PQgetvalue(filled, i, 0)));

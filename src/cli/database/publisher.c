@@ -37,9 +37,19 @@ enum {
  * host is named, because no other has the slot. */
 static void describe_login(struct import *im)
 {
-    static const char *const left_out[] = {"host", "hostaddr", "port", "password", "passfile", "service",
-                                           "client_encoding", "application_name", "fallback_application_name",
-                                           "replication", "target_session_attrs", "load_balance_hosts", "options",
+    static const char *const left_out[] = {"host",
+                                           "hostaddr",
+                                           "port",
+                                           "password",
+                                           "passfile",
+                                           "service",
+                                           "client_encoding",
+                                           "application_name",
+                                           "fallback_application_name",
+                                           "replication",
+                                           "target_session_attrs",
+                                           "load_balance_hosts",
+                                           "options",
                                            NULL};
     PGconn *conn = im->source.server.conn;
     PQconninfoOption *options = PQconninfo(conn);
@@ -81,8 +91,9 @@ static void open_for_replication(struct import *im, struct db *db)
         return;
     db_attach(db, connect_again(im, "database"));
     if (PQstatus(db->conn) != CONNECTION_OK) {
-        db_fail(im->setup, "cannot open a replication connection to the source: %s. The role needs the attribute "
-                           "REPLICATION, or its provider's equivalent such as rds_replication",
+        db_fail(im->setup,
+                "cannot open a replication connection to the source: %s. The role needs the attribute "
+                "REPLICATION, or its provider's equivalent such as rds_replication",
                 SQL_ERROR(db->conn));
     }
 }
@@ -103,10 +114,11 @@ static const char obstacles_sql[] =
     ") o (applies, reason) WHERE applies";
 
 /* The usable keys `i` of the table `c`. A deferrable one is no replica identity, and a generated column is not sent. */
-#define USABLE_KEYS                                                                           \
-    " FROM pg_index i WHERE indrelid = c.oid AND indisunique AND indimmediate AND indisvalid" \
-    " AND indpred IS NULL AND indexprs IS NULL AND NOT EXISTS (SELECT FROM pg_attribute"      \
-    "  WHERE attrelid = c.oid AND attnum = ANY (indkey[0:indnkeyatts - 1]) AND (NOT attnotnull OR attgenerated <> ''))"
+#define USABLE_KEYS                                                                                                 \
+    " FROM pg_index i WHERE indrelid = c.oid AND indisunique AND indimmediate AND indisvalid"                       \
+    " AND indpred IS NULL AND indexprs IS NULL AND NOT EXISTS (SELECT FROM pg_attribute"                            \
+    "  WHERE attrelid = c.oid AND attnum = ANY (indkey[0:indnkeyatts - 1]) AND (NOT attnotnull OR attgenerated <> " \
+    "''))"
 /* With REPLICA IDENTITY FULL and a generated column, PostgreSQL 18 refuses to change the table. With an earlier source,
  * the subscriber may search by that column, and silently miss the row, unless it has a usable primary key. */
 #define SENDS_ALL_COLUMNS \
@@ -156,21 +168,23 @@ static void check_identities(struct import *im)
         return;
     }
     json_add(im->setup->result, "identity_statements", statements);
-    db_fail(im->setup, "%d table(s) have no usable replica identity, so their UPDATE and DELETE would fail once they "
-                       "are published. Run the statements above at the source, or add primary keys. Each statement "
-                       "locks its table, and one that adds a column rewrites it",
+    db_fail(im->setup,
+            "%d table(s) have no usable replica identity, so their UPDATE and DELETE would fail once they "
+            "are published. Run the statements above at the source, or add primary keys. Each statement "
+            "locks its table, and one that adds a column rewrites it",
             PQntuples(fixes));
 }
 
 static void check_owners(struct import *im)
 {
-    result_auto *foreign = source_query(
-        im, "SELECT c.oid::regclass, relowner::regrole, count(*) OVER ()" PUBLISHED_TABLES
-            " AND NOT pg_has_role(relowner, 'USAGE') LIMIT 1");
+    result_auto *foreign =
+        source_query(im, "SELECT c.oid::regclass, relowner::regrole, count(*) OVER ()" PUBLISHED_TABLES
+                         " AND NOT pg_has_role(relowner, 'USAGE') LIMIT 1");
 
     if (PQntuples(foreign) > 0) {
-        db_fail(im->setup, "only its owner may publish a table, and the login does not own %s of them, such as %s. "
-                           "Make it a member of %s",
+        db_fail(im->setup,
+                "only its owner may publish a table, and the login does not own %s of them, such as %s. "
+                "Make it a member of %s",
                 result_text(foreign, 0, 2), result_text(foreign, 0, 0), result_text(foreign, 0, 1));
     }
 }
@@ -185,8 +199,9 @@ static void check_partitions(struct import *im)
             " AND partrelid IN (SELECT pg_partition_ancestors(c.oid)" PUBLISHED_TABLES ") LIMIT 1");
 
     if (PQntuples(hashed) > 0) {
-        db_fail(im->setup, "%s is partitioned by the hash of an enum. Its rows belong to other partitions here than at "
-                           "the source, so replication would miss them. Partition it by a list, or by another column",
+        db_fail(im->setup,
+                "%s is partitioned by the hash of an enum. Its rows belong to other partitions here than at "
+                "the source, so replication would miss them. Partition it by a list, or by another column",
                 result_text(hashed, 0, 0));
     }
 }
@@ -277,8 +292,9 @@ void publisher_refuse_clients(struct import *im)
         if (PQntuples(clients) == 0)
             return;
         if (!wait_again(&wait)) {
-            db_fail(im->setup, "the source's database is still in use by %d client(s), such as %s. Stop the "
-                               "application, its jobs and its pooler",
+            db_fail(im->setup,
+                    "the source's database is still in use by %d client(s), such as %s. Stop the "
+                    "application, its jobs and its pooler",
                     PQntuples(clients), result_text(clients, 0, 0));
         }
     }
@@ -287,8 +303,8 @@ void publisher_refuse_clients(struct import *im)
 /* The commit of a transaction with an ID is written to the WAL, but no other consumer gets anything from it. */
 uint64_t publisher_mark(struct import *im)
 {
-    result_auto *marker = DB_ROWS(&im->source.server,
-                                  "SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0'), txid_current()");
+    result_auto *marker =
+        DB_ROWS(&im->source.server, "SELECT pg_wal_lsn_diff(pg_current_wal_insert_lsn(), '0/0'), txid_current()");
 
     return result_number(marker, 0, 0);
 }
@@ -299,8 +315,9 @@ static bool drop_slot(struct import *im, struct db *db)
     struct wait wait = wait_begin(im->setup->cli, "the source to release the slot", SLOT_DROP_MS, POLL_MS);
 
     do {
-        result_auto *left = DB_TRY(db, "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots"
-                                       " WHERE slot_name = $1",
+        result_auto *left = DB_TRY(db,
+                                   "SELECT pg_terminate_backend(active_pid) FROM pg_replication_slots"
+                                   " WHERE slot_name = $1",
                                    im->follow.name);
         result_auto *dropped = NULL;
 
@@ -325,8 +342,7 @@ bool publisher_remove(struct import *im)
     is_dropped = drop_slot(im, &db);
     if (is_dropped)
         PQclear(PQexec(db.conn, "RESET ROLE"));
-    if (is_dropped &&
-        DB_TRY_EXECUTE(&db, "SELECT format('DROP PUBLICATION IF EXISTS %I', $1::text)", im->follow.name))
+    if (is_dropped && DB_TRY_EXECUTE(&db, "SELECT format('DROP PUBLICATION IF EXISTS %I', $1::text)", im->follow.name))
         return true;
     setup_warn(im->setup, "cannot clean up at the source: %s", SQL_ERROR(db.conn));
     return false;
@@ -335,8 +351,9 @@ bool publisher_remove(struct import *im)
 void publisher_say_remains(struct import *im)
 {
     json_add_text(im->setup->result, "remains_at_source", im->follow.name);
-    setup_say(im->setup, "The source still has the import's slot and publication. The slot keeps WAL there, until the "
-                         "disk is full. To remove them by hand, run this in the source's database:\n"
-                         "    SELECT pg_drop_replication_slot('%s');\n    DROP PUBLICATION %s;",
+    setup_say(im->setup,
+              "The source still has the import's slot and publication. The slot keeps WAL there, until the "
+              "disk is full. To remove them by hand, run this in the source's database:\n"
+              "    SELECT pg_drop_replication_slot('%s');\n    DROP PUBLICATION %s;",
               im->follow.name, im->follow.name);
 }

@@ -103,8 +103,9 @@ void roles_choose_owner(struct import *im)
     if (chosen == NULL)
         chosen = may_own_database(im, im->contents.owner) ? im->contents.owner : im->name;
     if (!may_own_database(im, chosen)) {
-        db_fail(im->setup, "the role %s has rights over the whole server, which the dump's functions would get. "
-                           "Choose another owner with --owner ROLE",
+        db_fail(im->setup,
+                "the role %s has rights over the whole server, which the dump's functions would get. "
+                "Choose another owner with --owner ROLE",
                 chosen);
     }
     memmove(im->owner, chosen, strlen(chosen) + 1);
@@ -348,8 +349,9 @@ void roles_check_again(struct import *im)
         if (!DB_ANY(&im->control, "SELECT FROM pg_roles WHERE rolname = $1", name))
             db_fail(im->setup, "the role %s was dropped here since the import began; create it again", name);
         if (gets_objects && is_powerful(im, name)) {
-            db_fail(im->setup, "the role %s has got rights over the whole server since the import began, which the "
-                               "dump's functions would get. Revoke them until the import is finished",
+            db_fail(im->setup,
+                    "the role %s has got rights over the whole server since the import began, which the "
+                    "dump's functions would get. Revoke them until the import is finished",
                     name);
         }
     }
@@ -374,21 +376,22 @@ static void empower_heir(struct import *im)
 static void warn_of_hidden_rows(struct import *im, const char *role)
 {
     bool joins_owners = same_text(role, im->heir) && !same_text(role, im->owner);
-    result_auto *found = DB_ROWS(
-        &im->superuser,
-        ("SELECT string_agg(name, ', ' ORDER BY name), quote_ident($1) FROM pg_roles r, LATERAL ("
-         "  SELECT oid::regprocedure::text FROM pg_proc WHERE proowner = r.oid AND prosecdef"
-         "  UNION ALL SELECT oid::regclass::text FROM pg_class WHERE relowner = r.oid AND relkind IN ('v', 'm')"
-         "  AND (reloptions::text ~ 'security_invoker=(t|on|y|1)') IS NOT TRUE) o (name)"
-         " WHERE rolname = $1 AND EXISTS (SELECT FROM pg_class WHERE relrowsecurity"
-         "  AND (relforcerowsecurity OR NOT $2 AND NOT pg_has_role(r.oid, relowner, 'USAGE')))"),
-        role, joins_owners ? "true" : "false");
+    result_auto *found =
+        DB_ROWS(&im->superuser,
+                ("SELECT string_agg(name, ', ' ORDER BY name), quote_ident($1) FROM pg_roles r, LATERAL ("
+                 "  SELECT oid::regprocedure::text FROM pg_proc WHERE proowner = r.oid AND prosecdef"
+                 "  UNION ALL SELECT oid::regclass::text FROM pg_class WHERE relowner = r.oid AND relkind IN ('v', 'm')"
+                 "  AND (reloptions::text ~ 'security_invoker=(t|on|y|1)') IS NOT TRUE) o (name)"
+                 " WHERE rolname = $1 AND EXISTS (SELECT FROM pg_class WHERE relrowsecurity"
+                 "  AND (relforcerowsecurity OR NOT $2 AND NOT pg_has_role(r.oid, relowner, 'USAGE')))"),
+                role, joins_owners ? "true" : "false");
 
     if (result_text(found, 0, 0)[0] == '\0')
         return;
-    setup_warn(im->setup, "row-level security binds these functions and views of %s, so they may silently see fewer "
-                          "rows than at the source: %s. If they must see all rows, run this in `sudo pgquorum psql`: "
-                          "ALTER ROLE %s BYPASSRLS; No policy then binds any session of that role",
+    setup_warn(im->setup,
+               "row-level security binds these functions and views of %s, so they may silently see fewer "
+               "rows than at the source: %s. If they must see all rows, run this in `sudo pgquorum psql`: "
+               "ALTER ROLE %s BYPASSRLS; No policy then binds any session of that role",
                role, result_text(found, 0, 0), result_text(found, 0, 1));
 }
 
@@ -408,20 +411,21 @@ void roles_warn_of_hidden_rows(struct import *im)
 /* In a check the loader owns everything, so this cannot tell whose functions and views they are. */
 void roles_foresee_hidden_rows(struct import *im)
 {
-    result_auto *tables = DB_ROWS(
-        &im->superuser,
-        ("SELECT count(*), min(oid::regclass::text) FROM pg_class WHERE relrowsecurity AND relforcerowsecurity"
-         " AND EXISTS (SELECT FROM pg_proc WHERE proowner = $1::regrole AND prosecdef"
-         "  UNION ALL SELECT FROM pg_class WHERE relowner = $1::regrole AND relkind IN ('v', 'm'))"),
-        im->stage);
+    result_auto *tables =
+        DB_ROWS(&im->superuser,
+                ("SELECT count(*), min(oid::regclass::text) FROM pg_class WHERE relrowsecurity AND relforcerowsecurity"
+                 " AND EXISTS (SELECT FROM pg_proc WHERE proowner = $1::regrole AND prosecdef"
+                 "  UNION ALL SELECT FROM pg_class WHERE relowner = $1::regrole AND relkind IN ('v', 'm'))"),
+                im->stage);
 
     if (result_number(tables, 0, 0) == 0)
         return;
     EACH_KEY(im->contents.roles, name) {
         if (member_flag(im->contents.roles, name) && (is_powerful(im, name) || sees_all_rows_at_source(im, name))) {
-            setup_warn(im->setup, "%s table(s) force row-level security, such as %s. If %s has views or SECURITY "
-                                  "DEFINER functions, they may silently see fewer rows here. The import will name "
-                                  "them; see \"Row-level security\" in the manual's reference/imports.md",
+            setup_warn(im->setup,
+                       "%s table(s) force row-level security, such as %s. If %s has views or SECURITY "
+                       "DEFINER functions, they may silently see fewer rows here. The import will name "
+                       "them; see \"Row-level security\" in the manual's reference/imports.md",
                        result_text(tables, 0, 0), result_text(tables, 0, 1), name);
         }
     }
@@ -455,8 +459,9 @@ static void report_memberships(struct import *im)
             continue;
         here = DB_TRY(&im->control, "SELECT pg_has_role($1::name, $2::name, 'MEMBER')", member, group);
         if (!result_flag(here, 0, 0)) {
-            setup_warn(im->setup, "the role %s is a member of %s at the source, but not here. If it is needed, create "
-                                  "what is missing with CREATE ROLE and GRANT",
+            setup_warn(im->setup,
+                       "the role %s is a member of %s at the source, but not here. If it is needed, create "
+                       "what is missing with CREATE ROLE and GRANT",
                        member, group);
         }
     }

@@ -91,8 +91,9 @@ static size_t read_line(struct script *script)
     }
     script->line_number++;
     if (script->line[len - 1] == '\0') {
-        db_fail(s, "line %" PRIu64 " has a zero byte, so this is not a dump as pg_dump writes it. If it was packed "
-                   "with zip or tar, unpack it. If it is in UTF-16, make it again with `pg_dump -f FILE`",
+        db_fail(s,
+                "line %" PRIu64 " has a zero byte, so this is not a dump as pg_dump writes it. If it was packed "
+                "with zip or tar, unpack it. If it is in UTF-16, make it again with `pg_dump -f FILE`",
                 script->line_number);
         return 0;
     }
@@ -279,8 +280,9 @@ static size_t await_statement(struct script *script)
         size_t len = sql_statement_len(&script->split, buf_cstr(&script->pending) + script->taken);
 
         if (script->split.ambiguous) {
-            db_fail(s, "line %" PRIu64 " has psql's meta-command inside a statement, or continues an E'' string. "
-                       "pg_dump writes neither",
+            db_fail(s,
+                    "line %" PRIu64 " has psql's meta-command inside a statement, or continues an E'' string. "
+                    "pg_dump writes neither",
                     script->line_number);
             return 0;
         }

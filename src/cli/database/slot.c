@@ -16,12 +16,11 @@
 #define MODULUS NUMBER(MODULE_SLOT_MODULUS)
 
 /* The lag is rounded down, so that the mark does not show in it. */
-const char slot_sql[] =
-    "SELECT confirmed, lag, pg_size_pretty(lag), active FROM pg_replication_slots,"
-    " pg_wal_lsn_diff(confirmed_flush_lsn, '0/0') confirmed, LATERAL (SELECT " MODULUS " *"
-    "  div(pg_wal_lsn_diff(pg_current_wal_lsn(), confirmed_flush_lsn), " MODULUS ")) l (lag)"
-    " WHERE slot_name = $1 AND wal_status <> 'lost' AND database = current_database()"
-    " AND ($2 IN ('', confirmed::text) OR confirmed % " MODULUS " = " NUMBER(MODULE_SLOT_MARK) ")";
+const char slot_sql[] = "SELECT confirmed, lag, pg_size_pretty(lag), active FROM pg_replication_slots,"
+                        " pg_wal_lsn_diff(confirmed_flush_lsn, '0/0') confirmed, LATERAL (SELECT " MODULUS " *"
+                        "  div(pg_wal_lsn_diff(pg_current_wal_lsn(), confirmed_flush_lsn), " MODULUS ")) l (lag)"
+                        " WHERE slot_name = $1 AND wal_status <> 'lost' AND database = current_database()"
+                        " AND ($2 IN ('', confirmed::text) OR confirmed % " MODULUS " = " NUMBER(MODULE_SLOT_MARK) ")";
 
 void slot_guard(struct import *im, const char *lsn)
 {
@@ -41,8 +40,9 @@ uint64_t slot_position(struct import *im)
     result_auto *slot = DB_ROWS(&im->source.server, slot_sql, im->follow.name, im->follow.slot_start);
 
     if (PQntuples(slot) == 0 && !db_failed(im->setup)) {
-        db_fail(im->setup, "the source has lost the slot %s, or somebody has advanced it or created it again. So it no "
-                           "longer has all changes that the import needs",
+        db_fail(im->setup,
+                "the source has lost the slot %s, or somebody has advanced it or created it again. So it no "
+                "longer has all changes that the import needs",
                 im->follow.name);
         im->follow.is_void = true;
     }

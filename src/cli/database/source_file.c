@@ -31,10 +31,7 @@ enum {
 static const struct compression {
     const char *magic, *program;
 } compressions[] = {
-    {"\x1f\x8b", "gzip"},
-    {"\x28\xb5\x2f\xfd", "zstd"},
-    {"\x04\x22\x4d\x18", "lz4"},
-    {"\xfd\x37zXZ", "xz"},
+    {"\x1f\x8b", "gzip"}, {"\x28\xb5\x2f\xfd", "zstd"}, {"\x04\x22\x4d\x18", "lz4"}, {"\xfd\x37zXZ", "xz"},
     {"BZh", "bzip2"},
 };
 

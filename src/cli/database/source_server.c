@@ -172,16 +172,17 @@ void source_check_rights(struct import *im)
     /* An older server lacks the functions. */
     if (im->source.kind != SOURCE_SERVER || PQserverVersion(im->source.server.conn) < 90500)
         return;
-    denied = source_query(
-        im, "SELECT c.oid::regclass, CASE WHEN has_table_privilege(c.oid, 'SELECT')"
-            "  AND has_schema_privilege(n.oid, 'USAGE') THEN 'row-level security hides its rows'"
-            "  ELSE 'permission denied' END, count(*) OVER ()" DUMPED_RELATIONS
-            " AND (NOT has_table_privilege(c.oid, 'SELECT') OR NOT has_schema_privilege(n.oid, 'USAGE')"
-            "  OR relrowsecurity AND row_security_active(c.oid)) ORDER BY c.oid LIMIT 1");
+    denied =
+        source_query(im, "SELECT c.oid::regclass, CASE WHEN has_table_privilege(c.oid, 'SELECT')"
+                         "  AND has_schema_privilege(n.oid, 'USAGE') THEN 'row-level security hides its rows'"
+                         "  ELSE 'permission denied' END, count(*) OVER ()" DUMPED_RELATIONS
+                         " AND (NOT has_table_privilege(c.oid, 'SELECT') OR NOT has_schema_privilege(n.oid, 'USAGE')"
+                         "  OR relrowsecurity AND row_security_active(c.oid)) ORDER BY c.oid LIMIT 1");
     if (PQntuples(denied) > 0) {
-        db_fail(im->setup, "the login cannot read %s table(s) or sequence(s) at the source, such as %s: %s. Log in as "
-                           "a member of pg_read_all_data or of all owners; row-level security also needs BYPASSRLS. Or "
-                           "leave a schema out with --exclude-schema NAME",
+        db_fail(im->setup,
+                "the login cannot read %s table(s) or sequence(s) at the source, such as %s: %s. Log in as "
+                "a member of pg_read_all_data or of all owners; row-level security also needs BYPASSRLS. Or "
+                "leave a schema out with --exclude-schema NAME",
                 result_text(denied, 0, 2), result_text(denied, 0, 0), result_text(denied, 0, 1));
     }
     DB_RUN(&im->source.server, "SELECT count(lo_get(oid, 0, 0)) FROM pg_largeobject_metadata");
@@ -263,8 +264,9 @@ void source_begin_snapshot(struct import *im, const char *exported)
 void source_dump(struct import *im)
 {
     struct source *source = &im->source;
-    const char *const dump[] = {PG_DUMP, "--format=directory", "--compress=1", "--no-sync", "--jobs", im->jobs,
-                                "--file", source->archive, NULL};
+    const char *const dump[] = {
+        PG_DUMP, "--format=directory", "--compress=1", "--no-sync", "--jobs", im->jobs, "--file", source->archive,
+        NULL};
     json_auto_t *options = json_copy(source->exclusions);
 
     if (source->kind != SOURCE_SERVER)
@@ -323,7 +325,8 @@ void source_warn_of_writes(struct import *im)
         news = "the source's server went on writing, though perhaps not to this database's tables";
     else
         news = "the source went on writing";
-    setup_warn(im->setup, "%s. Changes since the dump began are not here. To get them, stop the application, drop "
-                          "the database %s here, and import again",
+    setup_warn(im->setup,
+               "%s. Changes since the dump began are not here. To get them, stop the application, drop "
+               "the database %s here, and import again",
                news, im->name);
 }

@@ -98,8 +98,9 @@ bool stage_drop(struct import *im, const char *stage)
 
     assert(is_stage_name(stage));
     PQclear(DB_TRY(db, END_SESSIONS "$1 IN (datname, usename)", stage));
-    if (!DB_TRY_EXECUTE(db, "SELECT format('ALTER DATABASE %I IS_TEMPLATE false', datname) FROM pg_database"
-                            " WHERE datname = $1 AND datistemplate",
+    if (!DB_TRY_EXECUTE(db,
+                        "SELECT format('ALTER DATABASE %I IS_TEMPLATE false', datname) FROM pg_database"
+                        " WHERE datname = $1 AND datistemplate",
                         stage) ||
         !DB_TRY_EXECUTE(db, "SELECT format('DROP DATABASE IF EXISTS %I', $1::text)", stage))
         return false;
@@ -185,8 +186,9 @@ static bool open_empty_database(struct import *im, struct db *db)
         return false;
     import_open_session(im, db, im->name);
     if (has_objects(db) || same_text(im->name, PQdb(im->control.conn))) {
-        db_fail(im->setup, "the database %s exists and has objects, so it was left as it is. Choose another name with "
-                           "--dbname NAME",
+        db_fail(im->setup,
+                "the database %s exists and has objects, so it was left as it is. Choose another name with "
+                "--dbname NAME",
                 im->name);
     }
     return true;
@@ -209,8 +211,9 @@ void stage_check_name(struct import *im)
     if (json_object_size(im->contents.options) == 0)
         json_object_update_new(im->contents.options, json_from_text(result_text(found, 0, 1)));
     if (result_flag(found, 0, 2)) {
-        setup_warn(im->setup, "the import replaces the empty database %s, with its privileges and settings. If it has "
-                              "a read-only user, repeat `pgquorum database create` for that user afterwards",
+        setup_warn(im->setup,
+                   "the import replaces the empty database %s, with its privileges and settings. If it has "
+                   "a read-only user, repeat `pgquorum database create` for that user afterwards",
                    im->name);
     }
 }
@@ -229,8 +232,9 @@ static void open_loader(struct import *im)
     role.channel_binding = (char *)member_channel_binding(config, &config->postgresql.superuser);
     db_attach(&im->loader, db_connect(im->setup, login));
     if (PQstatus(im->loader.conn) != CONNECTION_OK) {
-        db_fail(im->setup, "%sThe import logs in with a temporary role. If an access rule is missing, admit this host "
-                           "with `sudo pgquorum allow ADDRESS`",
+        db_fail(im->setup,
+                "%sThe import logs in with a temporary role. If an access rule is missing, admit this host "
+                "with `sudo pgquorum allow ADDRESS`",
                 PQerrorMessage(im->loader.conn));
     }
     DB_RUN(&im->loader, "SET synchronous_commit = off"); /* the last commit waits for all earlier WAL */

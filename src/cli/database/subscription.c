@@ -43,17 +43,19 @@ static void create(struct import *im, const char *slot)
     int version = PQserverVersion(db->conn);
     char options[4 * NAME_LEN];
 
-    snprintf(options, sizeof(options),
-             "enabled = false, create_slot = false, copy_data = false, slot_name = %s%s%s", slot,
-             version >= 140000 ? ", streaming = off" : "", version >= 160000 ? ", password_required = false" : "");
+    snprintf(options, sizeof(options), "enabled = false, create_slot = false, copy_data = false, slot_name = %s%s%s",
+             slot, version >= 140000 ? ", streaming = off" : "",
+             version >= 160000 ? ", password_required = false" : "");
     DB_RUN(db, "SELECT set_config('track_activities', 'off', false),"
                " set_config('pg_stat_statements.track', 'none', false)");
     if (!db_failed(im->setup) &&
-        !DB_TRY_EXECUTE(db, ("SELECT format('CREATE SUBSCRIPTION %1$I CONNECTION %2$L PUBLICATION %1$I WITH (%3$s)',"
-                             " $1::text, $2::text, $3::text)"),
+        !DB_TRY_EXECUTE(db,
+                        ("SELECT format('CREATE SUBSCRIPTION %1$I CONNECTION %2$L PUBLICATION %1$I WITH (%3$s)',"
+                         " $1::text, $2::text, $3::text)"),
                         im->stage, buf_cstr(&im->follow.conninfo), options)) {
-        db_fail(im->setup, "the primary cannot subscribe to the source: %s. Every database host must be able to "
-                           "reach it by the name in SOURCE",
+        db_fail(im->setup,
+                "the primary cannot subscribe to the source: %s. Every database host must be able to "
+                "reach it by the name in SOURCE",
                 SQL_ERROR(db->conn));
     }
 }

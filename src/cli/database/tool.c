@@ -146,12 +146,14 @@ static void report_end(struct import *im, const struct tool *tool, int status)
     } else if (len <= 0) {
         db_fail(im->setup, "cannot run %s; install it on this host", tool->name);
     } else if (strstr(errors, "unsupported version") != NULL) {
-        db_fail(im->setup, "%s\nA newer pg_dump has written this archive. Convert it with that version's "
-                           "`pg_restore --create -f FILE.sql`, and import the result",
+        db_fail(im->setup,
+                "%s\nA newer pg_dump has written this archive. Convert it with that version's "
+                "`pg_restore --create -f FILE.sql`, and import the result",
                 errors);
     } else if (same_text(tool->name, "pg_dump") && strstr(errors, "permission denied") != NULL) {
-        db_fail(im->setup, "%s\nLog in as a role that can read the whole database, such as a member of "
-                           "pg_read_all_data or of all its owners",
+        db_fail(im->setup,
+                "%s\nLog in as a role that can read the whole database, such as a member of "
+                "pg_read_all_data or of all its owners",
                 errors);
     } else {
         db_fail(im->setup, "%s", errors);

@@ -71,9 +71,9 @@ static json_t *read_definitions(struct import *im, const json_t *options)
 /* A table that was made while the slot waited is in the snapshot, but its changes would never arrive. */
 static void check_all_published(struct import *im)
 {
-    result_auto *tables = source_query(
-        im, "SELECT c.oid::regclass, (SELECT string_agg(pubname, ' ') FROM pg_publication p"
-            " JOIN pg_publication_rel ON prpubid = p.oid WHERE prrelid = c.oid)" PUBLISHED_TABLES);
+    result_auto *tables =
+        source_query(im, "SELECT c.oid::regclass, (SELECT string_agg(pubname, ' ') FROM pg_publication p"
+                         " JOIN pg_publication_rel ON prpubid = p.oid WHERE prrelid = c.oid)" PUBLISHED_TABLES);
 
     for (int i = 0; i < PQntuples(tables); i++) {
         if (!contains_any(PQgetvalue(tables, i, 1), SQL_WORDS(im->follow.name)))
@@ -123,8 +123,9 @@ void unchanged_check_definitions(struct import *im)
     const char *sql = added != NULL ? added : first_unmatched(im->follow.definitions, now);
 
     if (sql != NULL) {
-        db_fail(im->setup, "the definitions at the source have changed since the copy began: `%.*s` is %s. Undo that "
-                           "there, or import again",
+        db_fail(im->setup,
+                "the definitions at the source have changed since the copy began: `%.*s` is %s. Undo that "
+                "there, or import again",
                 statement_shown_len(sql), sql, added != NULL ? "new or different" : "gone");
     }
 }

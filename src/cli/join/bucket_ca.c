@@ -64,8 +64,9 @@ void bucket_ca_write(struct joiner *joiner)
     if (obstacle == NULL && !account_can(setup, "-r", path))
         obstacle = "PostgreSQL's user cannot read it here";
     if (obstacle != NULL) {
-        setup_warn(setup, "this host cannot archive or restore without %s, the certificate authority of the backups' "
-                          "bucket: %s. Copy it from a member, and let the user %s read it",
+        setup_warn(setup,
+                   "this host cannot archive or restore without %s, the certificate authority of the backups' "
+                   "bucket: %s. Copy it from a member, and let the user %s read it",
                    path, obstacle, setup->user);
     }
 }

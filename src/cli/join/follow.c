@@ -20,8 +20,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { INFORMED_MS = 10000,
-       INFORMED_POLL_MS = 100 };
+enum { INFORMED_MS = 10000, INFORMED_POLL_MS = 100 };
 
 struct standing {
     const json_t *own; /* this node's row of /cluster, or NULL */
@@ -89,8 +88,8 @@ static struct standing read_standing(const struct setup *setup, const json_t *cl
         standing.has_standby_site |= remote;
         standing.voting_members += json_has_text(voters, name);
         standing.voters_up += json_has_text(voters, name) && !member_is(member, "state", "unreachable");
-        standing.candidates += is_ready(member) && !member_is(record, "raft_role", "nonvoter") &&
-                               !member_flag(member, "vote_withheld");
+        standing.candidates +=
+            is_ready(member) && !member_is(record, "raft_role", "nonvoter") && !member_flag(member, "vote_withheld");
         if (member_is_leader(member)) {
             standing.standby_cluster = member_is(member, "role", "standby_leader");
         } else if (member_is(member, "state", "streaming") && !remote) {
@@ -147,13 +146,15 @@ static void report(struct setup *setup, const struct standing *standing, const j
     if (tolerated > 0) {
         setup_say(setup, "The cluster has %u voters and tolerates the loss of %u.", standing->voters, tolerated);
     } else if (standing->voters < 3) {
-        setup_say(setup, "The cluster cannot spare a host yet. Join %s, or a witness (`pgquorum token create "
-                         "--witness`); then all three vote.%s",
+        setup_say(setup,
+                  "The cluster cannot spare a host yet. Join %s, or a witness (`pgquorum token create "
+                  "--witness`); then all three vote.%s",
                   standing->has_standby_site ? "hosts until the primary's site has three" : "a third host",
                   standing->standbys == 1 ? "\n" TEXT_TWO_HOSTS "." : "");
     } else {
-        setup_say(setup, "The cluster cannot spare a host now: %u of %u voters answer, and %u standbys stream. See "
-                         "`pgquorum doctor`.",
+        setup_say(setup,
+                  "The cluster cannot spare a host now: %u of %u voters answer, and %u standbys stream. See "
+                  "`pgquorum doctor`.",
                   standing->voters_up, standing->voters, standing->standbys);
     }
     sites_print(cluster, setup->json ? setup->cli->io.err : setup->cli->io.out);

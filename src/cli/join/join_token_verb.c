@@ -28,8 +28,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { ATTEMPT_PATH_LEN = SETUP_PATH_LEN + 16,
-       PASTED_MAX = 1 << 16 };
+enum { ATTEMPT_PATH_LEN = SETUP_PATH_LEN + 16, PASTED_MAX = 1 << 16 };
 
 /* ---- the token ---- */
 

@@ -133,10 +133,9 @@ static int check_data(struct joiner *joiner, const json_t *member, const json_t 
                    buf_cstr(&missing), buf_cstr(&command));
         return 0;
     }
-    return setup_fail(setup, JOIN_CHECK_FAILED,
-                      "PostgreSQL cannot serve the data on this host: %s. Install that%s and " REPEAT "%s",
-                      buf_cstr(&missing), lacks_locale ? " (a locale with `dpkg-reconfigure locales`)" : "",
-                      buf_cstr(&command));
+    return setup_fail(
+        setup, JOIN_CHECK_FAILED, "PostgreSQL cannot serve the data on this host: %s. Install that%s and " REPEAT "%s",
+        buf_cstr(&missing), lacks_locale ? " (a locale with `dpkg-reconfigure locales`)" : "", buf_cstr(&command));
 }
 
 /* ---- backups ---- */

@@ -11,10 +11,12 @@
 #include <string.h>
 #include <sys/param.h>
 
-enum { SIGN_MIN_S = 3,
-       SIGN_MAX_S = 10,
-       IDLE_MS = 2500, /* the agent samples an operation once a second */
-       FAR_BEHIND = 64 << 20 };
+enum {
+    SIGN_MIN_S = 3,
+    SIGN_MAX_S = 10,
+    IDLE_MS = 2500, /* the agent samples an operation once a second */
+    FAR_BEHIND = 64 << 20
+};
 
 /* The time left changes only with the megabytes, or a stalled copy would yield new messages. */
 void join_describe_task(struct join_progress *p, const json_t *own, char message[CLI_TEXT_LEN])

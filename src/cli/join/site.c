@@ -118,8 +118,9 @@ static int follow_cluster_vip(struct joiner *joiner, const char *address)
     EACH_ITEM(json_object_get(joiner->facts, "members"), member)
         first_in_site = first_in_site && (member_flag(member, "witness") || !member_is(member, "site", s->site));
     if (first_in_site && !none && json_given(sites, s->site) == NULL) {
-        setup_warn(s, "this site gets the cluster's virtual IP %s. If it is in another network, run `pgquorum vip set "
-                      "ADDRESS/PREFIX%s%s`, or `pgquorum vip remove%s%s`",
+        setup_warn(s,
+                   "this site gets the cluster's virtual IP %s. If it is in another network, run `pgquorum vip set "
+                   "ADDRESS/PREFIX%s%s`, or `pgquorum vip remove%s%s`",
                    address, option, s->site, option, s->site);
     }
     s->own = json_pack("{s:o?}", "vip", none ? NULL : json_pack("{s:s}", "address", address));

@@ -55,13 +55,8 @@ static int create(struct cli *cli, enum format format)
 static int list(struct cli *cli, enum format format)
 {
     static const struct column columns[] = {
-        {"ID", false, NULL},
-        {"Role", false, NULL},
-        {"State", false, NULL},
-        {"Used", true, NULL},
-        {"Uses", true, NULL},
-        {"Expires", false, NULL},
-        {"Author", false, NULL},
+        {"ID", false, NULL},  {"Role", false, NULL},    {"State", false, NULL},  {"Used", true, NULL},
+        {"Uses", true, NULL}, {"Expires", false, NULL}, {"Author", false, NULL},
     };
     static const char *const keys[] = {"id", "role", "state", "used", "uses", "expires", "author"};
     char errmsg[ERRMSG_LEN];

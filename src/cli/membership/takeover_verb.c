@@ -26,9 +26,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { POLL_MS = 200,
-       WAIT_MS = 120000,
-       AGREE_MS = 30000 };
+enum { POLL_MS = 200, WAIT_MS = 120000, AGREE_MS = 30000 };
 
 static void ask_survivors(struct recover *r)
 {
@@ -79,8 +77,9 @@ static const struct other *choose(const struct recover *r)
         cli_error(r->cli, "%s may not become the primary: %s", best->name,
                   best->candidate.has_data ? best->candidate.obstacle : "it has no usable data");
     } else if (name == NULL && best->candidate.promoted_outside && has_rival(r, best)) {
-        cli_error(r->cli, "the WAL of %s cannot be compared with the others'. Choose with --candidate, which shows "
-                          "that member's last commit before it asks",
+        cli_error(r->cli,
+                  "the WAL of %s cannot be compared with the others'. Choose with --candidate, which shows "
+                  "that member's last commit before it asks",
                   best->name);
     } else {
         return best;
@@ -240,8 +239,9 @@ static int meet_majority(const struct recover *r, const struct other *other)
     const char *refusal = member_text(cluster_member(&c, other->name), "refused");
 
     if (refusal[0] != '\0') {
-        return cli_error(r->cli, "%s has a majority, but it and this member are not connected: %s.\nOnly if %s has "
-                                 "outdated data, as after a revert to a snapshot: stop pgquorum there, and repeat this",
+        return cli_error(r->cli,
+                         "%s has a majority, but it and this member are not connected: %s.\nOnly if %s has "
+                         "outdated data, as after a revert to a snapshot: stop pgquorum there, and repeat this",
                          other->name, refusal, other->name);
     }
     if (recovery_count(r->replay->state.cluster.generation) > 0) /* the command is repeated */

@@ -222,8 +222,7 @@ static void check_slots(struct migration *m, const struct config *config, PGconn
     bool copies = standby && !config->tags.nofailover && m->dynconf.use_slots && PQserverVersion(conn) < PG_SYNCS_SLOTS;
 
     EACH_PAIR(m->dynconf.slots, name, slot) {
-        if (copies && slots != NULL && member_is(slot, "type", "logical") &&
-            json_object_get(slots, name) == NULL) {
+        if (copies && slots != NULL && member_is(slot, "type", "logical") && json_object_get(slots, name) == NULL) {
             finding_warning(&m->findings,
                             "this standby has no copy of the logical slot %s, so pgquorum would restart it once; wait "
                             "until Patroni has copied the slot",

@@ -18,8 +18,7 @@
 
 #define NOT_THE_OWNER "the checks must run as the owner of postgresql.data_dir, or as root"
 
-enum { DEFAULT_RAFT_PORT = 7008,
-       PORT_MAX = 65535 };
+enum { DEFAULT_RAFT_PORT = 7008, PORT_MAX = 65535 };
 
 /* 0 or the exit code. */
 static int read_options(struct migration *m)
@@ -64,8 +63,9 @@ static bool check_patroni_file(struct migration *m)
                                            "it from PATRONI_* variables, set them for this command too");
     }
     if (stat(data_dir, &st) != 0) {
-        return finding_error(&m->findings, "postgresql.data_dir %s: %s; run this command on that host, as root or as "
-                                           "the owner, in Patroni's working directory",
+        return finding_error(&m->findings,
+                             "postgresql.data_dir %s: %s; run this command on that host, as root or as "
+                             "the owner, in Patroni's working directory",
                              data_dir, strerror(errno));
     }
     if (st.st_uid == 0 && m->cli->config_owner != 0) /* the checks would run its bin_dir as root */

@@ -72,8 +72,8 @@ static int move_beside_file(struct setup *s, const char *path, const char *targe
 
 static int move_configuration(struct setup *s, const json_t *plan, const char *target)
 {
-    static const char *const certificates[] = {SERVER_CERT, SERVER_KEY, API_CERT, API_KEY, CLUSTER_CA_CERT,
-                                               CLUSTER_CA_KEY};
+    static const char *const certificates[] = {SERVER_CERT, SERVER_KEY,      API_CERT,
+                                               API_KEY,     CLUSTER_CA_CERT, CLUSTER_CA_KEY};
     bool with_certificates = json_is_true(json_object_get(plan, "certificates"));
     int rv = directory_make(s, target, true);
     char path[PATH_MAX];

@@ -114,9 +114,11 @@ static int add_directory(struct planner *p, const char *what, const char *path, 
     if (path[0] != '/')
         return setup_fail(p->s, SETUP_FAILED, "%s must give the %s as an absolute path", p->s->file, what);
     if (realpath(path, real) == NULL || stat(real, &st) != 0) {
-        return errno == ENOENT ? 0 : setup_fail(p->s, SETUP_FAILED, "the user %s cannot reach the %s %s: %s. Nothing "
-                                                                    "was changed",
-                                                p->s->user, what, path, strerror(errno));
+        return errno == ENOENT ? 0
+                               : setup_fail(p->s, SETUP_FAILED,
+                                            "the user %s cannot reach the %s %s: %s. Nothing "
+                                            "was changed",
+                                            p->s->user, what, path, strerror(errno));
     }
     if (st.st_uid != p->s->uid) {
         return setup_fail(p->s, SETUP_FAILED,

@@ -114,8 +114,9 @@ static void report(struct setup *s, const json_t *plan)
         reset_target(plan, directory, target);
         warn_of_backlog(s, target);
         if (member_flag(directory, "inside")) {
-            setup_warn(s, "the files of the %s %s could not leave it, so it is not empty. Before the next `init` or "
-                          "`join`, move %s to another disk, or use a new subdirectory such as %s/new",
+            setup_warn(s,
+                       "the files of the %s %s could not leave it, so it is not empty. Before the next `init` or "
+                       "`join`, move %s to another disk, or use a new subdirectory such as %s/new",
                        member_text(directory, "what"), from, target, from);
         }
     }
@@ -126,8 +127,9 @@ static void report(struct setup *s, const json_t *plan)
     if (!member_flag(plan, "adopted"))
         return;
     json_object_set_new(s->result, "data_dir", json_string(s->data_dir));
-    setup_say(s, "The adopted database stays in %s, with its original configuration files. It is stopped, and does not "
-                 "start at boot. If its cluster goes on elsewhere, this is an old copy: let no client write to it.",
+    setup_say(s,
+              "The adopted database stays in %s, with its original configuration files. It is stopped, and does not "
+              "start at boot. If its cluster goes on elsewhere, this is an old copy: let no client write to it.",
               s->data_dir);
 }
 
@@ -230,8 +232,9 @@ static int confirm(struct setup *s, const json_t *plan)
 
     json_decref(show_moves(s, plan, "This stops the agent and PostgreSQL on this host, and moves aside:"));
     if (!s->interactive) {
-        return setup_fail(s, SETUP_UNDECIDED, "there is no terminal to ask on. Nothing was changed. Repeat the command "
-                                              "with --force");
+        return setup_fail(s, SETUP_UNDECIDED,
+                          "there is no terminal to ask on. Nothing was changed. Repeat the command "
+                          "with --force");
     }
     if (prompt_confirm(s->cli, &yes, "Reset %s?", s->name) != 0 || !yes)
         return setup_fail(s, SETUP_FAILED, "canceled; nothing was changed");

@@ -140,8 +140,9 @@ void reset_make_standalone(struct setup *s, const json_t *plan)
     else
         (void)file_failed(&a.io, "enter", a.data_dir);
     if (a.io.err != 0) {
-        setup_warn(s, "%s. Before PostgreSQL can start, correct postgresql.conf as in "
-                      "docs/reference/host.md#what-reset-moves",
+        setup_warn(s,
+                   "%s. Before PostgreSQL can start, correct postgresql.conf as in "
+                   "docs/reference/host.md#what-reset-moves",
                    a.io.errmsg);
     }
     buf_close(&a.text);

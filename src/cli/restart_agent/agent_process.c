@@ -16,11 +16,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { GROUPS_MAX = 1024,
-       VALIDATE_S = 60,
-       TIMEOUT_MAX_S = 86400,
-       OUTPUT_MAX = 16 << 20,
-       PROC_PATH_LEN = 64 };
+enum { GROUPS_MAX = 1024, VALIDATE_S = 60, TIMEOUT_MAX_S = 86400, OUTPUT_MAX = 16 << 20, PROC_PATH_LEN = 64 };
 
 static int read_proc(const struct cli *cli, pid_t pid, const char *name, struct buf *ret)
 {

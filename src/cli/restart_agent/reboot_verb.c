@@ -18,8 +18,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { POLL_MS = 500,
-       DEFAULT_TIMEOUT_MS = 3600000 };
+enum { POLL_MS = 500, DEFAULT_TIMEOUT_MS = 3600000 };
 
 /* Requests the turn if a member may stop, or the operator accepts an outage, and returns the HTTP status. Otherwise it
  * returns 409 if the caller should wait, or 503 if the operator has declined. */

@@ -25,10 +25,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { POLL_MS = 50,
-       ANSWER_MS = 2000,
-       VOTERS_MS = 10000,
-       DEFAULT_TIMEOUT_MS = 60000 };
+enum { POLL_MS = 50, ANSWER_MS = 2000, VOTERS_MS = 10000, DEFAULT_TIMEOUT_MS = 60000 };
 
 /* What the agent's REST API shows. All empty if it does not answer. */
 struct report {

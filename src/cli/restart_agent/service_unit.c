@@ -11,8 +11,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { UNIT_LEN = 256,
-       PROPERTIES_MAX = 1 << 20 };
+enum { UNIT_LEN = 256, PROPERTIES_MAX = 1 << 20 };
 
 /* The last component of the process's control group, such as "0::/system.slice/pgquorum.service". */
 static bool unit_of(const char *cgroup, char ret[UNIT_LEN])

@@ -17,8 +17,9 @@
 #include <string.h>
 #include <strings.h>
 
-enum { CANDIDATES_MAX = 16,
-       IP_LEN = 16,
+enum {
+    CANDIDATES_MAX = 16,
+    IP_LEN = 16,
 };
 
 struct ip {
@@ -95,8 +96,9 @@ static int use_name(struct setup *s, const struct ifaddrs *list, const char *nam
     if (error == 0)
         freeaddrinfo(found);
     if (s->ip[0] == '\0') {
-        return setup_fail(s, SETUP_FAILED, "--address: %s does not resolve to a network address of this host (%s); "
-                                           "compare `getent ahosts %s` with `ip address`",
+        return setup_fail(s, SETUP_FAILED,
+                          "--address: %s does not resolve to a network address of this host (%s); "
+                          "compare `getent ahosts %s` with `ip address`",
                           name, error != 0 ? gai_strerror(error) : "loopback does not count", name);
     }
     if (strcasecmp(reverse, name) != 0) {
@@ -115,8 +117,9 @@ static int use_given(struct setup *s, const struct ifaddrs *list, const char *te
         return use_name(s, list, text);
     ip.len = ip.family == AF_INET ? sizeof(struct in_addr) : sizeof(struct in6_addr);
     if (inet_pton(ip.family, text, ip.bytes) != 1 || (ip.family == AF_INET6 && link_local(&ip))) {
-        return setup_fail(s, SETUP_USAGE, "--address: expected a host name, or an IPv4 or a routable IPv6 address, "
-                                          "not '%s'",
+        return setup_fail(s, SETUP_USAGE,
+                          "--address: expected a host name, or an IPv4 or a routable IPv6 address, "
+                          "not '%s'",
                           text);
     }
     for (const struct ifaddrs *entry = list; entry != NULL; entry = entry->ifa_next) {

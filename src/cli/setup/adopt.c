@@ -211,8 +211,9 @@ static void keep_host_parameters(struct adoption *a)
         }
     }
     if (kept.len > 0) {
-        setup_warn(a->s, "these settings describe this host, so they stay in %s, and new hosts get PostgreSQL's "
-                         "defaults: %s",
+        setup_warn(a->s,
+                   "these settings describe this host, so they stay in %s, and new hosts get PostgreSQL's "
+                   "defaults: %s",
                    a->s->file, buf_cstr(&kept));
     }
 }

@@ -113,8 +113,9 @@ void password_replace_unasked(struct db *db, const char *role)
         if (!file_load_as_account(s, path, &former)) {
             db_fail(s, "cannot read %s, which a new password would replace; move that file away", path);
         } else if (write_outcome(s, aside, file_store(s, aside, buf_cstr(&former), 0600)) == 0) {
-            setup_warn(s, "the role %s gets a new password, and what its file held is now in %s. To give it that or "
-                          "another password of your own, run `pgquorum database password %s --prompt`",
+            setup_warn(s,
+                       "the role %s gets a new password, and what its file held is now in %s. To give it that or "
+                       "another password of your own, run `pgquorum database password %s --prompt`",
                        role, aside, role);
         }
     }
@@ -197,8 +198,9 @@ static void check_language(struct db *db, const char *name, const json_t *option
                     "   FROM unnest(ARRAY[$3::text, datcollate::text, datctype::text]) l)))",
                     name, encoding, locale);
     if (PQntuples(other) > 0) {
-        db_fail(db->setup, "the database %s exists with the encoding %s and the locale %s, which cannot be changed, so "
-                           "it was left as it is. Choose another name, or drop it first",
+        db_fail(db->setup,
+                "the database %s exists with the encoding %s and the locale %s, which cannot be changed, so "
+                "it was left as it is. Choose another name, or drop it first",
                 name, result_text(other, 0, 0), result_text(other, 0, 1));
     }
 }

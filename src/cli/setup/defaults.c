@@ -28,11 +28,12 @@
 #include <sys/param.h>
 #include <unistd.h>
 
-enum { SECRET_BYTES = 24,
-       RESERVE_SHARE = 100, /* of the disk */
-       RESERVE_MIN_MB = 64,
-       RESERVE_MAX_MB = 1024,
-       SEGMENT_MAX_MB = 16, /* initdb's default */
+enum {
+    SECRET_BYTES = 24,
+    RESERVE_SHARE = 100, /* of the disk */
+    RESERVE_MIN_MB = 64,
+    RESERVE_MAX_MB = 1024,
+    SEGMENT_MAX_MB = 16, /* initdb's default */
 };
 
 json_t *section_at(json_t *document, const char *path)
@@ -120,8 +121,9 @@ static int check_mode(struct setup *s)
     if (!cli_flag(s->cli, "synchronous-mode"))
         return 0;
     if (!cli_flag(s->cli, "adopt") || cli_flag(s->cli, "original-gone")) {
-        return setup_fail(s, SETUP_USAGE, "--synchronous-mode is for --adopt of a plain server; otherwise set the mode "
-                                          "afterwards with `pgquorum edit-config`");
+        return setup_fail(s, SETUP_USAGE,
+                          "--synchronous-mode is for --adopt of a plain server; otherwise set the mode "
+                          "afterwards with `pgquorum edit-config`");
     }
     return mode != NULL ? 0 : setup_fail(s, SETUP_USAGE, "--synchronous-mode: expected quorum, on or off");
 }
@@ -296,10 +298,10 @@ static void add_choices(json_t *config, bool only_new)
 json_t *defaults_description(struct setup *s, const char *replicator)
 {
     const char *vip = cli_text(s->cli, "vip");
-    json_t *config = json_pack("{s:s, s:{s:o}, s:{s:o}, s:{s:b, s:{s:o, s:o}}}", "scope", defaults_scope(s), "raft",
-                               "password", new_secret(), "restapi", "authentication", new_login(API_USER),
-                               "postgresql", "use_unix_socket", true, "authentication", "superuser",
-                               new_login(AGENT_SUPERUSER), "replication", new_login(replicator));
+    json_t *config =
+        json_pack("{s:s, s:{s:o}, s:{s:o}, s:{s:b, s:{s:o, s:o}}}", "scope", defaults_scope(s), "raft", "password",
+                  new_secret(), "restapi", "authentication", new_login(API_USER), "postgresql", "use_unix_socket", true,
+                  "authentication", "superuser", new_login(AGENT_SUPERUSER), "replication", new_login(replicator));
     json_t *description = json_pack("{s:o, s:o}", "config", config, "api",
                                     certificate_authority(defaults_scope(s), NULL, VALIDITY_LASTING));
 
@@ -358,16 +360,12 @@ void defaults_add_allowed(const struct setup *s, const char *type, json_t *rules
 
 static json_t *new_rules(const struct setup *s)
 {
-    json_t *rules = json_pack("[s, s, s, s, s, s, s, s, o]",
-                              "local all " AGENT_SUPERUSER " " INIT_METHOD,
-                              "local all all peer",
-                              "local replication all peer",
-                              "host all all 127.0.0.1/32 " INIT_METHOD,
-                              "host all all ::1/128 " INIT_METHOD,
-                              "hostssl replication replicator samehost " INIT_METHOD,
-                              "hostssl replication replicator " MEMBERS_WORD " " INIT_METHOD,
-                              "hostssl all all " MEMBERS_WORD " " INIT_METHOD,
-                              json_sprintf("hostssl all all %s " INIT_METHOD, s->subnet));
+    json_t *rules = json_pack(
+        "[s, s, s, s, s, s, s, s, o]", "local all " AGENT_SUPERUSER " " INIT_METHOD, "local all all peer",
+        "local replication all peer", "host all all 127.0.0.1/32 " INIT_METHOD, "host all all ::1/128 " INIT_METHOD,
+        "hostssl replication replicator samehost " INIT_METHOD,
+        "hostssl replication replicator " MEMBERS_WORD " " INIT_METHOD, "hostssl all all " MEMBERS_WORD " " INIT_METHOD,
+        json_sprintf("hostssl all all %s " INIT_METHOD, s->subnet));
 
     if (strcmp(s->address, s->ip) != 0) /* a rule for a member's name needs reverse DNS, which may be late */
         json_array_append_new(rules, json_sprintf("hostssl replication replicator %s " INIT_METHOD, s->subnet));
@@ -425,8 +423,7 @@ static json_t *initdb_options(const struct setup *s)
 /* A repair can take days, and a new base backup costs the whole database. A week is safe only if slots are bounded. */
 static void keep_wal_for_absent_members(json_t *dcs, const json_t *parameters)
 {
-    enum { WEEK_S = 7 * 24 * 3600,
-           HALF_HOUR_S = 1800 };
+    enum { WEEK_S = 7 * 24 * 3600, HALF_HOUR_S = 1800 };
 
     if (json_object_get(parameters, "max_slot_wal_keep_size") == NULL)
         return;

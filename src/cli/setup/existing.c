@@ -34,9 +34,10 @@
 #define ROLE_COMMENT "Created by pgquorum init --adopt"
 #define RESULT_MARK "pgquorum-result:"
 
-enum { ARGS_MAX = 256,
-       QUOTED_MAX = 1500,
-       ANSWER_MS = 5000,
+enum {
+    ARGS_MAX = 256,
+    QUOTED_MAX = 1500,
+    ANSWER_MS = 5000,
 };
 
 /* Appends the options that the server is started with. */
@@ -68,8 +69,9 @@ static int find_owner(struct setup *s, struct stat *ret)
     if (ret->st_uid == 0 || geteuid() != 0)
         return 0; /* refused once it is known to be a data directory */
     if (foreign_link_owner(s->data_dir) == s->uid) {
-        return setup_fail(s, SETUP_FAILED, "a symbolic link of %s leads from %s to the data of another user; give the "
-                                           "real path",
+        return setup_fail(s, SETUP_FAILED,
+                          "a symbolic link of %s leads from %s to the data of another user; give the "
+                          "real path",
                           s->user, s->data_dir);
     }
     return setup_use_account(s, ret->st_uid);
@@ -309,8 +311,8 @@ static PGconn *connect_locally(const struct setup *s, const struct existing *e, 
                                const char *database)
 {
     return sql_connect(SESSION_SQL, s->major,
-                       SQL_WORDS("host", socket_dir, "port", NUMBER_TEXT((uint64_t)e->port), "user", s->user,
-                                 "dbname", database, "connect_timeout", "5"),
+                       SQL_WORDS("host", socket_dir, "port", NUMBER_TEXT((uint64_t)e->port), "user", s->user, "dbname",
+                                 database, "connect_timeout", "5"),
                        NULL);
 }
 
@@ -353,9 +355,18 @@ static int control(struct setup *s, const struct existing *e, bool start)
 {
     char program[PATH_MAX], log[PATH_MAX];
     /* Only `restart` uses the arguments of the last start. */
-    const char *const argv[] = {path_join(program, s->bin_dir, "pg_ctl"), start ? "restart" : "stop", "-D",
-                                s->data_dir, "-m", "fast", "-w", "-t", "3000", "-l",
-                                path_join(log, s->data_dir, "server.log"), NULL};
+    const char *const argv[] = {path_join(program, s->bin_dir, "pg_ctl"),
+                                start ? "restart" : "stop",
+                                "-D",
+                                s->data_dir,
+                                "-m",
+                                "fast",
+                                "-w",
+                                "-t",
+                                "3000",
+                                "-l",
+                                path_join(log, s->data_dir, "server.log"),
+                                NULL};
 
     if (e->debian.major != 0)
         return debian_control(s, &e->debian, start ? "start" : "stop");

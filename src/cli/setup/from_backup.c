@@ -252,8 +252,9 @@ static int restore(struct rebuild *r)
         promoted = rebuild_step(r, promote);
     rebuild_describe_promoted(r, promoted);
     EACH_ITEM(json_object_get(promoted, "closed"), line) {
-        setup_warn(s, "cannot disable the foreign servers of the database %s. It refuses connections; if you allow "
-                      "them, its foreign tables reach the original's servers",
+        setup_warn(s,
+                   "cannot disable the foreign servers of the database %s. It refuses connections; if you allow "
+                   "them, its foreign tables reach the original's servers",
                    json_string_value(line));
     }
     if (json_object_get(promoted, PREPARED_LIMIT) != NULL)

@@ -146,8 +146,8 @@ uint64_t hardware_limit_cores(const char *root, uint64_t cores)
 unsigned hardware_cores(void)
 {
     cpu_set_t allowed;
-    long cores = sched_getaffinity(0, sizeof(allowed), &allowed) == 0 ? CPU_COUNT(&allowed)
-                                                                      : sysconf(_SC_NPROCESSORS_ONLN);
+    long cores =
+        sched_getaffinity(0, sizeof(allowed), &allowed) == 0 ? CPU_COUNT(&allowed) : sysconf(_SC_NPROCESSORS_ONLN);
 
     return (unsigned)hardware_limit_cores("", (uint64_t)MAX(cores, 1));
 }

@@ -50,17 +50,20 @@ static int check_repeated(struct setup *s, const char *adopted)
     const char *const stored[][2] = {{"scope", config->scope}, {"vip", config->vip.address}};
 
     if (adopted[0] != '\0' && !same_directory(adopted, s->data_dir)) {
-        return setup_fail(s, SETUP_FAILED, "this host is already set up with the data directory %s, so %s was not "
-                                           "adopted",
+        return setup_fail(s, SETUP_FAILED,
+                          "this host is already set up with the data directory %s, so %s was not "
+                          "adopted",
                           s->data_dir, adopted);
     }
     if (cli_flag(s->cli, "from-backup") && json_object_get(config->bootstrap, "initdb") != NULL) {
-        return setup_fail(s, SETUP_FAILED, "this host is already set up with a new database, so nothing was restored; "
-                                           "see `pgquorum restore` and `pgquorum reset`");
+        return setup_fail(s, SETUP_FAILED,
+                          "this host is already set up with a new database, so nothing was restored; "
+                          "see `pgquorum restore` and `pgquorum reset`");
     }
     if (cli_flag(s->cli, "pgbouncer") && !config->pgbouncer.manage_access) {
-        return setup_fail(s, SETUP_FAILED, "this host is already set up without --pgbouncer; run `pgquorum pgbouncer "
-                                           "setup` on each database host");
+        return setup_fail(s, SETUP_FAILED,
+                          "this host is already set up without --pgbouncer; run `pgquorum pgbouncer "
+                          "setup` on each database host");
     }
     if (cli_flag(s->cli, "from-backup"))
         setup_say(s, "This host is set up already, so nothing is restored now.");
@@ -106,8 +109,8 @@ static int check_writable(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN
     bool ready;
 
     snprintf(progress, CLI_TEXT_LEN, "%s", member_text(json_object_get(node, "pgquorum"), "reason"));
-    ready = leader != NULL && member_flag(cluster, "quorum") &&
-            member_text(state, "initialize")[0] != '\0' && admits_standby(s, leader, progress);
+    ready = leader != NULL && member_flag(cluster, "quorum") && member_text(state, "initialize")[0] != '\0' &&
+            admits_standby(s, leader, progress);
     *members = json_array_size(json_object_get(cluster, "members"));
     return ready ? 0 : SETUP_WAITING;
 }

@@ -138,8 +138,9 @@ int setup_check_vip(struct setup *s)
     if (error != 0)
         setup_warn(s, "cannot check whether another machine has %s: %s", shown, strerror(error));
     if (owner[0] != '\0') {
-        return setup_fail(s, SETUP_FAILED, "--vip: another machine (%s) has %s, so nothing was changed; choose an "
-                                           "unused address",
+        return setup_fail(s, SETUP_FAILED,
+                          "--vip: another machine (%s) has %s, so nothing was changed; choose an "
+                          "unused address",
                           owner, shown);
     }
     return 0;

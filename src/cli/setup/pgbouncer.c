@@ -126,8 +126,16 @@ int pgbouncer_check_mode(struct setup *s)
 
 static int install(struct setup *s)
 {
-    static const char *const apt[] = {"env", "DEBIAN_FRONTEND=noninteractive", "apt-get", "-q", "-y", "install",
-                                      "-oDPkg::Lock::Timeout=120", "--no-install-recommends", "pgbouncer", NULL};
+    static const char *const apt[] = {"env",
+                                      "DEBIAN_FRONTEND=noninteractive",
+                                      "apt-get",
+                                      "-q",
+                                      "-y",
+                                      "install",
+                                      "-oDPkg::Lock::Timeout=120",
+                                      "--no-install-recommends",
+                                      "pgbouncer",
+                                      NULL};
 
     if (program_succeeds(s, (const char *[]){"pgbouncer", "--version", NULL}, false))
         return 0;
@@ -177,11 +185,10 @@ void pgbouncer_describe(const struct setup *s, json_t *section)
         mode = "transaction";
     if (mode != NULL)
         json_object_set_new(section, "pool_mode", json_string(mode));
-    json_object_update_new(section, json_pack("{s:o, s:b, s:s, s:i}", "include_file",
-                                              json_sprintf("%s/pgbouncer-databases.ini",
-                                                           uses_service(s) ? STATE_DIR : s->directory),
-                                              "manage_access", true, "host", setup_socket_dir(s), "port",
-                                              s->pgbouncer_port));
+    json_object_update_new(
+        section, json_pack("{s:o, s:b, s:s, s:i}", "include_file",
+                           json_sprintf("%s/pgbouncer-databases.ini", uses_service(s) ? STATE_DIR : s->directory),
+                           "manage_access", true, "host", setup_socket_dir(s), "port", s->pgbouncer_port));
 }
 
 /* Whether the installed PgBouncer prepares a client's statements again after the reset, as it does from 1.22. */
@@ -214,9 +221,10 @@ static void render_ini(const struct setup *s, struct buf *out)
         } else if (starts_with(at, "unix_socket_dir ")) {
             buf_printf(out, "unix_socket_dir = %s\n", config->host);
         } else if (starts_with(at, "; Logins")) {
-            buf_printf(out, "; Logins, TLS, the pool's mode and size, and the reset between two clients, kept current\n"
-                            "; by the agent. Settings below this line override them.\n"
-                            "%%include %.*s/" PGBOUNCER_SETTINGS_FILE "\n",
+            buf_printf(out,
+                       "; Logins, TLS, the pool's mode and size, and the reset between two clients, kept current\n"
+                       "; by the agent. Settings below this line override them.\n"
+                       "%%include %.*s/" PGBOUNCER_SETTINGS_FILE "\n",
                        (int)(strrchr(path, '/') - path), path);
             next = paragraph_end(at, end);
         } else if (starts_with(at, "; Pooling")) {
@@ -333,9 +341,10 @@ static int check_login(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN])
         (*failures)++;
         if (*failures < LOGIN_TRIES)
             return SETUP_WAITING;
-        setup_warn(s, "%s could not log in through PgBouncer: %s. An application's role needs rules in "
-                      "postgresql.pg_hba for its own address and for {members}; TLS needs absolute paths in "
-                      "ssl_cert_file and ssl_key_file",
+        setup_warn(s,
+                   "%s could not log in through PgBouncer: %s. An application's role needs rules in "
+                   "postgresql.pg_hba for its own address and for {members}; TLS needs absolute paths in "
+                   "ssl_cert_file and ssl_key_file",
                    role->username, login_error(SQL_ERROR(conn)));
     } else if (!PQsslInUse(conn)) {
         setup_warn(s, "the login through PgBouncer did not use TLS. It needs ssl_cert_file and ssl_key_file under "

@@ -14,9 +14,7 @@
 
 #define PGBOUNCER_COMMENT "This host's PgBouncer. The agent keeps its databases, logins and certificate current."
 
-enum { DEFAULT_PORT = 5432,
-       DEFAULT_RAFT_PORT = 7008,
-       PGBOUNCER_PORT = 6432 };
+enum { DEFAULT_PORT = 5432, DEFAULT_RAFT_PORT = 7008, PGBOUNCER_PORT = 6432 };
 
 /* ---- setup.c ---- */
 
@@ -180,9 +178,7 @@ int setup_lock_directory(struct setup *s);
 int setup_lock(struct setup *s);
 /* Whether the file exists and pgquorum did not write it. */
 bool file_is_operators(const struct setup *s, const char *path);
-enum { FILES_POSTGRES = 1,
-       FILES_AUTHORITY = 2,
-       FILES_API = 4 };
+enum { FILES_POSTGRES = 1, FILES_AUTHORITY = 2, FILES_API = 4 };
 /* Fails if the operator or another node has a file where these certificates or their keys would go. setup_write checks
  * this too; call it to refuse before anything is changed. */
 int setup_check_certificates(struct setup *s, unsigned files);

@@ -14,10 +14,11 @@
 
 #define SOCKET_DIR "/var/run/postgresql"
 
-enum { QUICK_MS = 120 * 1000,
-       PATIENT_MS = 3600 * 1000,
-       OUTPUT_MAX = 16 << 20,
-       QUOTED_MAX = 2000,
+enum {
+    QUICK_MS = 120 * 1000,
+    PATIENT_MS = 3600 * 1000,
+    OUTPUT_MAX = 16 << 20,
+    QUOTED_MAX = 2000,
 };
 
 bool systemd_runs(void)

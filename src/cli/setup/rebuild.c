@@ -21,8 +21,7 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { STEP_END_MS = 3000,
-       STEP_KILL_MS = 20 };
+enum { STEP_END_MS = 3000, STEP_KILL_MS = 20 };
 
 /* Prints at most one line a second. */
 static void show_progress(void *ctx, const char *line)

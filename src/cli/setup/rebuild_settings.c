@@ -125,8 +125,9 @@ static void leave_out_keys(struct rebuild *r, json_t *config)
 
 static void warn_of_host_parameter(struct setup *s, const char *name)
 {
-    setup_warn(s, "%s gets PostgreSQL's default, because its value described the original's hosts. If it holds for "
-                  "this host too, set it in %s",
+    setup_warn(s,
+               "%s gets PostgreSQL's default, because its value described the original's hosts. If it holds for "
+               "this host too, set it in %s",
                name, s->file);
 }
 

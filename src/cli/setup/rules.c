@@ -19,12 +19,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { CONTINUATION_SINCE = 14,
-       INCLUDE_SINCE = 16,
-       DEPTH_MAX = 10,
-       FILES_MAX = 1000,
-       LINE_LEN = 1 << 16,
-       SHARED_RULES_MAX = CONFIG_LEN_MAX / 4,
+enum {
+    CONTINUATION_SINCE = 14,
+    INCLUDE_SINCE = 16,
+    DEPTH_MAX = 10,
+    FILES_MAX = 1000,
+    LINE_LEN = 1 << 16,
+    SHARED_RULES_MAX = CONFIG_LEN_MAX / 4,
 };
 
 #define BLANKS " \t\r"

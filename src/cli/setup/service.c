@@ -66,8 +66,9 @@ void setup_warn_of_options(struct setup *s)
         if (options[i][1][0] != '\0')
             append_shell_words(&words, (const char *const[]){options[i][0], options[i][1], NULL});
     }
-    setup_warn(s, "this host has been reset, so `%s` no longer knows its settings. To keep them, repeat it with these "
-                  "options: %s",
+    setup_warn(s,
+               "this host has been reset, so `%s` no longer knows its settings. To keep them, repeat it with these "
+               "options: %s",
                s->command, buf_cstr(&words));
 }
 
@@ -77,8 +78,16 @@ static void print_command(struct setup *s, const char *why)
     bool vip = !s->witness && s->cli->config->vip.address != NULL, as_root = vip || geteuid() != s->uid;
     char program[PATH_MAX], gid[16];
     const char *const runuser[] = {"runuser", "-u", s->user, "--", NULL};
-    const char *const setpriv[] = {"setpriv", "--reuid", s->user, "--regid", gid, "--init-groups", "--reset-env",
-                                   "--inh-caps=+net_admin,+net_raw", "--ambient-caps=+net_admin,+net_raw", NULL};
+    const char *const setpriv[] = {"setpriv",
+                                   "--reuid",
+                                   s->user,
+                                   "--regid",
+                                   gid,
+                                   "--init-groups",
+                                   "--reset-env",
+                                   "--inh-caps=+net_admin,+net_raw",
+                                   "--ambient-caps=+net_admin,+net_raw",
+                                   NULL};
     const char *const agent[] = {program, s->witness ? "witness" : "run", s->file, NULL};
     buf_auto command = {.max = 8 * PATH_MAX};
 

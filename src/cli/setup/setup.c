@@ -21,9 +21,10 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { DEFAULT_TIMEOUT_S = 120,
-       TIMEOUT_MAX_S = 7 * 86400,
-       PORT_MAX = 65535,
+enum {
+    DEFAULT_TIMEOUT_S = 120,
+    TIMEOUT_MAX_S = 7 * 86400,
+    PORT_MAX = 65535,
 };
 
 /* ---- flags ---- */
@@ -188,10 +189,9 @@ int setup_check_flag(struct setup *s, const char *flag, const char *given, const
 {
     if (same_text(given, stored))
         return 0;
-    return setup_fail(s, SETUP_FAILED,
-                      "this host is already set up %s --%s%s%s; repeat the command without that flag, or edit %s",
-                      stored != NULL ? "with" : "without", flag, stored != NULL ? " " : "",
-                      stored != NULL ? stored : "", s->file);
+    return setup_fail(
+        s, SETUP_FAILED, "this host is already set up %s --%s%s%s; repeat the command without that flag, or edit %s",
+        stored != NULL ? "with" : "without", flag, stored != NULL ? " " : "", stored != NULL ? stored : "", s->file);
 }
 
 static int resume_text(struct setup *s, const char *flag, const char *stored, char *value, size_t len)

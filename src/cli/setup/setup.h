@@ -26,8 +26,7 @@ enum setup_exit {
     SETUP_TIMEOUT = 4,               /* the node is configured but not ready yet; repeat the command */
 };
 
-enum { SETUP_PATH_LEN = 400,
-       SETUP_HOST_LEN = 240 };
+enum { SETUP_PATH_LEN = 400, SETUP_HOST_LEN = 240 };
 
 /* A cluster of Debian's postgresql-common, in /etc/postgresql/MAJOR/NAME. */
 struct debian_cluster {

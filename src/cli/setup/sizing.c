@@ -65,11 +65,10 @@ json_t *sizing_workers(unsigned cores)
 {
     unsigned parallel = MIN(cores, PARALLEL_MAX), per_statement = MIN(cores / 2, PER_STATEMENT_MAX);
 
-    return json_pack("{s:o, s:o, s:o, s:o}",
-                     "max_worker_processes", json_sprintf("%u", parallel + OTHER_WORKERS),
-                     "max_parallel_workers", json_sprintf("%u", parallel),
-                     "max_parallel_workers_per_gather", json_sprintf("%u", per_statement),
-                     "max_parallel_maintenance_workers", json_sprintf("%u", per_statement));
+    return json_pack("{s:o, s:o, s:o, s:o}", "max_worker_processes", json_sprintf("%u", parallel + OTHER_WORKERS),
+                     "max_parallel_workers", json_sprintf("%u", parallel), "max_parallel_workers_per_gather",
+                     json_sprintf("%u", per_statement), "max_parallel_maintenance_workers",
+                     json_sprintf("%u", per_statement));
 }
 
 /* ---- a new cluster ---- */

@@ -90,8 +90,9 @@ static int read_config(struct rebuild *r)
         r->config = json_object();
     if (json_is_object(r->config))
         return 0;
-    return setup_fail(r->s, SETUP_FAILED, "cannot read the former settings from %s; repair that file, or remove it to "
-                                          "get the defaults",
+    return setup_fail(r->s, SETUP_FAILED,
+                      "cannot read the former settings from %s; repair that file, or remove it to "
+                      "get the defaults",
                       path);
 }
 

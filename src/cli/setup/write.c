@@ -100,12 +100,8 @@ int setup_check_certificates(struct setup *s, unsigned files)
         unsigned kind;
         const char *name;
     } all[] = {
-        {FILES_POSTGRES, SERVER_CERT},
-        {FILES_POSTGRES, SERVER_KEY},
-        {FILES_AUTHORITY, CLUSTER_CA_CERT},
-        {FILES_AUTHORITY, CLUSTER_CA_KEY},
-        {FILES_API, API_CERT},
-        {FILES_API, API_KEY},
+        {FILES_POSTGRES, SERVER_CERT},     {FILES_POSTGRES, SERVER_KEY}, {FILES_AUTHORITY, CLUSTER_CA_CERT},
+        {FILES_AUTHORITY, CLUSTER_CA_KEY}, {FILES_API, API_CERT},        {FILES_API, API_KEY},
     };
     char path[PATH_MAX];
 

@@ -121,8 +121,8 @@ static void note_error(struct reading *r, const char *subject)
 /* One session at a time, since a full server has only a few left for superusers. `database` NULL is the agent's. */
 static bool log_in(struct reading *r, const char *database)
 {
-    const char *const *more = SQL_WORDS("application_name", "pgquorum activity",
-                                        "options", "-c statement_timeout=5s -c lock_timeout=1s");
+    const char *const *more =
+        SQL_WORDS("application_name", "pgquorum activity", "options", "-c statement_timeout=5s -c lock_timeout=1s");
     struct login login = {.member = r->member, .database = database, .pins_superuser = true, .more = more};
 
     PQfinish(r->conn);

@@ -25,9 +25,11 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { BUNDLE_MS = 120000,
-       MESSAGE_LINES = 4, /* up to its context, after a detail and a hint */
-       PART_BYTES = 8 << 20 };
+enum {
+    BUNDLE_MS = 120000,
+    MESSAGE_LINES = 4, /* up to its context, after a detail and a hint */
+    PART_BYTES = 8 << 20
+};
 
 struct bundle {
     const struct cli *cli;
@@ -120,9 +122,21 @@ static bool write_route(struct bundle *b, const char *name, const char *base, co
 
 static void write_member(struct bundle *b, const json_t *member)
 {
-    static const char *const paths[] = {"/patroni", "/findings", "/cluster", "/explain", "/raft", "/state", "/slots",
-                                        "/config-status", "/backups", "/procedures", "/changes", "/activity",
-                                        "/samples?since=-86400&step=900", "/logs", NULL};
+    static const char *const paths[] = {"/patroni",
+                                        "/findings",
+                                        "/cluster",
+                                        "/explain",
+                                        "/raft",
+                                        "/state",
+                                        "/slots",
+                                        "/config-status",
+                                        "/backups",
+                                        "/procedures",
+                                        "/changes",
+                                        "/activity",
+                                        "/samples?since=-86400&step=900",
+                                        "/logs",
+                                        NULL};
     char base[URL_LEN];
     bool answers = member_base(member, base);
 
@@ -177,8 +191,9 @@ static void write_journal(const struct bundle *b, const char *line)
 /* Writes this host's log files and journal, which need no running agent and reach back before its start. */
 static void write_this_host(struct bundle *b)
 {
-    static const char *const argv[] = {"journalctl", "--unit=pgquorum", "--lines=2000", "--output=json", "--all",
-                                       "--output-fields=MESSAGE,_COMM", "--no-pager", "--quiet", NULL};
+    static const char *const argv[] = {"journalctl",    "--unit=pgquorum", "--lines=2000",
+                                       "--output=json", "--all",           "--output-fields=MESSAGE,_COMM",
+                                       "--no-pager",    "--quiet",         NULL};
     const struct config *config = b->cli->config;
     json_auto_t *logs = json_object();
     buf_auto journal = {.max = PART_BYTES};

@@ -14,8 +14,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { TIMEOUT_S = 2,
-       TIMEOUT_MAX_S = 600 };
+enum { TIMEOUT_S = 2, TIMEOUT_MAX_S = 600 };
 
 static const struct check {
     const char *name, *path;

@@ -138,9 +138,8 @@ static bool read_files(const struct log_reader *reader, const char *source, cons
         written_us = (uint64_t)st.st_mtim.tv_sec * 1000000 + (uint64_t)st.st_mtim.tv_nsec / 1000;
         while (at < json_array_size(files) && member_count(json_array_get(files, at), "written") <= written_us)
             at++;
-        json_array_insert_new(files, at,
-                              json_pack("{s:o, s:I}", "path", json_string_nocheck(path), "written",
-                                        (json_int_t)written_us));
+        json_array_insert_new(
+            files, at, json_pack("{s:o, s:I}", "path", json_string_nocheck(path), "written", (json_int_t)written_us));
     }
     EACH_ITEM(files, file)
         read_file(reader, source, member_text(file, "path"));

@@ -23,10 +23,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { LINES_DEFAULT = 50,
-       LINES_MAX = 1000000,
-       FOLLOW_MS = 1000,
-       OVERLAP_BYTES = 512 };
+enum { LINES_DEFAULT = 50, LINES_MAX = 1000000, FOLLOW_MS = 1000, OVERLAP_BYTES = 512 };
 
 struct logs {
     const struct cli *cli;
@@ -88,8 +85,8 @@ static void run_journalctl(const struct logs *l, const char *from, const char *t
 static bool print_journal(const struct logs *l)
 {
     const char *cursor = member_text(l->shown, "cursor");
-    json_auto_t *from = cursor[0] != '\0' ? json_sprintf("--after-cursor=%s", cursor)
-                                          : json_sprintf("--lines=%d", (int)l->lines);
+    json_auto_t *from =
+        cursor[0] != '\0' ? json_sprintf("--after-cursor=%s", cursor) : json_sprintf("--lines=%d", (int)l->lines);
 
     run_journalctl(l, json_string_value(from), NULL);
     return json_object_get(l->shown, "cursor") != NULL;

@@ -29,8 +29,9 @@ int period_get(const struct cli *cli, struct cli_period *ret)
         rv = read_time(cli, "until", ret, &ret->until_s);
     ret->until_s = MIN(ret->until_s, present_s);
     if (rv == 0 && ret->since_s >= ret->until_s) {
-        return cli_usage_error(cli, "--since must be before %s. A time alone means today; last night is like "
-                                    "'yesterday 22:00'.",
+        return cli_usage_error(cli,
+                               "--since must be before %s. A time alone means today; last night is like "
+                               "'yesterday 22:00'.",
                                ret->until_s < present_s ? "--until" : "the present");
     }
     return rv;

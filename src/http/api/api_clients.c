@@ -21,8 +21,8 @@ static json_t *row_of(json_t *databases, const char *name)
         if (member_is(row, "database", name))
             return row;
     }
-    json_array_append_new(databases, json_pack("{s:s, s:n, s:n, s:i}", "database", name, "commits",
-                                               "commits_per_second", "errors", 0));
+    json_array_append_new(
+        databases, json_pack("{s:s, s:n, s:n, s:i}", "database", name, "commits", "commits_per_second", "errors", 0));
     return json_array_get(databases, json_array_size(databases) - 1);
 }
 

@@ -23,8 +23,8 @@ static json_t *procedure_json(struct http *h, const struct state_procedure *p)
     static const char *const states[] = {"running", "parked", "succeeded", "failed", "canceled"};
     const struct member_status *status = NULL;
     bool suspended = p == procedure_suspended(&agent_state(h->agent)->procedures);
-    json_t *row = json_pack("{s:I, s:s}", "id", (json_int_t)p->id, "state",
-                            states[suspended ? PROCEDURE_RUNNING : p->state]);
+    json_t *row =
+        json_pack("{s:I, s:s}", "id", (json_int_t)p->id, "state", states[suspended ? PROCEDURE_RUNNING : p->state]);
     json_auto_t *data = json_from_text(p->data);
 
     EACH_AGENT_MEMBER(h->agent, m)
@@ -77,8 +77,9 @@ void api_procedures(struct http_request *r)
 static bool refuse_anonymous(struct http_request *r)
 {
     if (!access_authenticated(r)) {
-        reply_text(r, 403, "only an authenticated caller (configure restapi.authentication), or the pgquorum command "
-                           "as root or the agent's user on a member, may start or cancel a procedure");
+        reply_text(r, 403,
+                   "only an authenticated caller (configure restapi.authentication), or the pgquorum command "
+                   "as root or the agent's user on a member, may start or cancel a procedure");
     }
     return !access_authenticated(r);
 }

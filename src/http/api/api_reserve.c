@@ -9,9 +9,9 @@
 
 json_t *reserve_document(const struct reserve_status *reserve)
 {
-    json_t *document = json_pack("{s:s, s:I, s:I, s:b}", "state", reserve_phase_name(reserve->phase), "held_bytes",
-                                 (json_int_t)reserve->held, "wanted_bytes", (json_int_t)reserve->wanted, "fits",
-                                 reserve->fits);
+    json_t *document =
+        json_pack("{s:s, s:I, s:I, s:b}", "state", reserve_phase_name(reserve->phase), "held_bytes",
+                  (json_int_t)reserve->held, "wanted_bytes", (json_int_t)reserve->wanted, "fits", reserve->fits);
 
     json_add_true(document, "unguarded", reserve->unguarded);
     json_add_text(document, "error", reserve->error);

@@ -66,8 +66,8 @@ void api_takeover(struct http_request *r)
 
     if (body == NULL)
         return;
-    if (json_unpack(body, "{s:s, s:I, s?b !}", "member", &member, "generation", &generation,
-                    "dry_run", &dry_run) != 0) {
+    if (json_unpack(body, "{s:s, s:I, s?b !}", "member", &member, "generation", &generation, "dry_run", &dry_run) !=
+        0) {
         reply_text(r, 400, "expected {\"member\": ..., \"generation\": ...}");
         return;
     }

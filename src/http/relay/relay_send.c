@@ -159,8 +159,8 @@ static const struct state_member *member_at(const struct state *state, const cha
 /* A node that has not joined yet, or whose address has changed, answers for its configured address. */
 static bool is_unrecorded_self(const struct http *h, const char *base)
 {
-    const char *own = h->config->restapi.connect_address != NULL ? h->config->restapi.connect_address
-                                                                 : h->config->restapi.listen;
+    const char *own =
+        h->config->restapi.connect_address != NULL ? h->config->restapi.connect_address : h->config->restapi.listen;
     const char *address = strstr(base, "://");
     const struct state_member *self = state_find_member(agent_state(h->agent), h->config->name);
 

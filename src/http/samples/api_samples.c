@@ -109,9 +109,9 @@ static void answer(struct read_task *task)
     struct http_request *r = task->op->request;
     const struct period *period = &task->period;
     int error = task->http->recorder.write_error;
-    json_t *document = json_pack("{s:s, s:o, s:o, s:I}", "member", task->http->config->name, "since",
-                                 minute_json(period->first), "until", minute_json(period->end), "step",
-                                 (json_int_t)period->step * MINUTE_S);
+    json_t *document =
+        json_pack("{s:s, s:o, s:o, s:I}", "member", task->http->config->name, "since", minute_json(period->first),
+                  "until", minute_json(period->end), "step", (json_int_t)period->step * MINUTE_S);
 
     if (error != 0)
         json_add_text(document, "write_error", strerror(error));

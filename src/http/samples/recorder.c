@@ -311,9 +311,7 @@ static void note_clients(struct recorder *r, const struct pg_facts *facts)
 /* Time that the hypervisor has taken counts as busy. This reads no disk. */
 static void note_cpu(struct recorder *r, double seconds)
 {
-    enum { IDLE = 3,
-           IO_WAIT = 4,
-           COLUMNS = 8 };
+    enum { IDLE = 3, IO_WAIT = 4, COLUMNS = 8 };
     char text[REASON_LEN] = "", *at = text + strlen("cpu ");
     uint64_t busy = 0, all = 0;
 

@@ -22,22 +22,17 @@ enum {
 const struct figure_row figure_rows[FIGURES] = {
     [FIGURE_SESSIONS + SESSION_ON_CPU] = {"sessions_cpu", RULE_MEAN, RULE_HIGHEST, "pgquorum_sessions_on_cpu",
                                           "Sessions that ran or waited for a CPU, as the last minute's mean."},
-    [FIGURE_SESSIONS +
-        SESSION_ON_DISK] = {"sessions_disk", RULE_MEAN, RULE_HIGHEST, "pgquorum_sessions_on_disk",
-                            "Sessions that waited for the disk, as the last minute's mean."},
-    [FIGURE_SESSIONS +
-        SESSION_ON_LOCK] = {"sessions_lock", RULE_MEAN, RULE_HIGHEST, "pgquorum_sessions_on_lock",
-                            "Sessions that waited for a lock, as the last minute's mean."},
-    [FIGURE_SESSIONS +
-        SESSION_ON_STANDBY] = {"sessions_standby", RULE_MEAN, RULE_HIGHEST,
-                               "pgquorum_sessions_on_standby",
-                               "Commits that waited for a standby, as the last minute's mean."},
-    [FIGURE_SESSIONS +
-        SESSION_ON_OTHER] = {"sessions_other", RULE_MEAN, RULE_HIGHEST, "pgquorum_sessions_on_other",
-                             "Sessions that waited for anything else, as the last minute's mean."},
-    [FIGURE_SESSIONS +
-        SESSION_ON_CLIENT] = {"sessions_client", RULE_MEAN, RULE_HIGHEST, "pgquorum_sessions_on_client",
-                              "Sessions that were idle in a transaction, as the last minute's mean."},
+    [FIGURE_SESSIONS + SESSION_ON_DISK] = {"sessions_disk", RULE_MEAN, RULE_HIGHEST, "pgquorum_sessions_on_disk",
+                                           "Sessions that waited for the disk, as the last minute's mean."},
+    [FIGURE_SESSIONS + SESSION_ON_LOCK] = {"sessions_lock", RULE_MEAN, RULE_HIGHEST, "pgquorum_sessions_on_lock",
+                                           "Sessions that waited for a lock, as the last minute's mean."},
+    [FIGURE_SESSIONS + SESSION_ON_STANDBY] = {"sessions_standby", RULE_MEAN, RULE_HIGHEST,
+                                              "pgquorum_sessions_on_standby",
+                                              "Commits that waited for a standby, as the last minute's mean."},
+    [FIGURE_SESSIONS + SESSION_ON_OTHER] = {"sessions_other", RULE_MEAN, RULE_HIGHEST, "pgquorum_sessions_on_other",
+                                            "Sessions that waited for anything else, as the last minute's mean."},
+    [FIGURE_SESSIONS + SESSION_ON_CLIENT] = {"sessions_client", RULE_MEAN, RULE_HIGHEST, "pgquorum_sessions_on_client",
+                                             "Sessions that were idle in a transaction, as the last minute's mean."},
     [FIGURE_PRIMARY] = {"primary", RULE_MEAN, RULE_MEAN, NULL, NULL},
     [FIGURE_COMMITS] = {"commits_per_second", RULE_MEAN, RULE_MEAN, "pgquorum_commits_per_second",
                         "Commits on this node in the last minute, per second."},

@@ -58,9 +58,9 @@ json_t *member_facts_document(const struct agent_member *m)
         json_add(facts, "slots", slots_json(s));
     json_add_nonzero(facts, "max_slot_wal_keep_bytes", s->slot_wal_limit); /* no limit becomes -1 */
     if (s->last_archived.name[0] != '\0') {
-        json_add(facts, "last_archived",
-                 json_pack("{s:s, s:o}", "wal", s->last_archived.name, "time",
-                           json_time(s->last_archived.wall_us, 'T')));
+        json_add(
+            facts, "last_archived",
+            json_pack("{s:s, s:o}", "wal", s->last_archived.name, "time", json_time(s->last_archived.wall_us, 'T')));
     }
     if (s->task[0] != '\0' || s->task_idle_ms != 0) {
         json_t *operation = json_pack("{s:s}", "name", s->task[0] != '\0' ? s->task : pg_state_text(s->state));

@@ -17,8 +17,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { POLL_MS = 100,
-       SECRET_MS = 20000 };
+enum { POLL_MS = 100, SECRET_MS = 20000 };
 
 bool job_has_repository(const struct backup_job *job)
 {

@@ -188,8 +188,7 @@ bool copy_control(struct copy *c, struct controldata *ret)
 bool copy_has_promoted(const struct copy *c, const struct controldata *data)
 {
     return data->control.state != PG_CONTROL_IN_ARCHIVE_RECOVERY &&
-           data->control.state != PG_CONTROL_SHUTDOWN_IN_RECOVERY &&
-           !has_file(c->data_dir, "backup_label");
+           data->control.state != PG_CONTROL_SHUTDOWN_IN_RECOVERY && !has_file(c->data_dir, "backup_label");
 }
 
 uint64_t copy_free_bytes(const struct copy *c, uint64_t *ret_reserve)

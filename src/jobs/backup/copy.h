@@ -73,9 +73,7 @@ json_t *copy_plan(struct copy *c, const struct copy_target *target);
  * restorable_window. Its `sizes` may be passed to a later call, which then does not read the same segment again. */
 json_t *copy_window(struct copy *c, const struct copy_target *target, const char *archived, const json_t *sizes);
 struct wal_record;
-enum visit_result { VISIT_GO_ON,
-                    VISIT_STOP,
-                    VISIT_BEGIN_EARLIER };
+enum visit_result { VISIT_GO_ON, VISIT_STOP, VISIT_BEGIN_EARLIER };
 struct wal_visitor {
     /* A reading begins, and replaces any earlier one. Unless it is the last, `record` may ask for another. */
     void (*begin)(void *ctx, bool is_last);

@@ -27,11 +27,13 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { LIST_MAX = 1 << 30,
-       KEPT_SEGMENT_MAX = 16 << 20, /* of larger ones, only the last is kept */
-       CONTROL_LEN = 8192,
-       CHECKSUM_DIGITS = 2 * SHA_DIGEST_LENGTH,
-       SIZES_AT = 32 }; /* of xlp_seg_size and xlp_xlog_blcksz in a segment */
+enum {
+    LIST_MAX = 1 << 30,
+    KEPT_SEGMENT_MAX = 16 << 20, /* of larger ones, only the last is kept */
+    CONTROL_LEN = 8192,
+    CHECKSUM_DIGITS = 2 * SHA_DIGEST_LENGTH,
+    SIZES_AT = 32
+}; /* of xlp_seg_size and xlp_xlog_blcksz in a segment */
 
 /* A segment's file is "SEGMENT-CHECKSUM.zst", and has another ending while it is written. */
 static bool is_segment_file(const char *name)

@@ -40,11 +40,11 @@ static const char servers_sql[] = LIMIT_WAITS
 /* DROP SUBSCRIPTION drops the slot at the publisher, and even without one, the slots of tables that are being copied.
  * The former values stay in a connection string that is valid, so that a dump can be loaded. The former string is its
  * password, since it may contain one. */
-static const char subscriptions_sql[] = LIMIT_WAITS
-    "UPDATE pg_subscription SET subslotname = NULL, subconninfo ="
-    " format($$" NO_SERVICE " application_name='%s' password='%s'$$, subslotname,"
-    "  replace(replace(subconninfo, $$\\$$, $$\\\\$$), $$'$$, $$\\'$$))"
-    " WHERE NOT starts_with(subconninfo, '" NO_SERVICE "')\n";
+static const char subscriptions_sql[] =
+    LIMIT_WAITS "UPDATE pg_subscription SET subslotname = NULL, subconninfo ="
+                " format($$" NO_SERVICE " application_name='%s' password='%s'$$, subslotname,"
+                "  replace(replace(subconninfo, $$\\$$, $$\\\\$$), $$'$$, $$\\'$$))"
+                " WHERE NOT starts_with(subconninfo, '" NO_SERVICE "')\n";
 
 static void note_closed(struct copy *c, const char *database)
 {

@@ -181,10 +181,8 @@ struct uses {
 
 static void add_use(struct archive *a, uint32_t timeline, struct uses *uses)
 {
-    struct use_search s = {.archive = a,
-                           .shortest = &uses->shortest[uses->n],
-                           .longest = &uses->longest[uses->n],
-                           .error = uses->error};
+    struct use_search s = {
+        .archive = a, .shortest = &uses->shortest[uses->n], .longest = &uses->longest[uses->n], .error = uses->error};
     bool has_parent;
 
     if (timeline == 0 || FIND_BY(uses->shortest, uses->n, timeline, timeline) != NULL)

@@ -43,9 +43,11 @@
 #include <sys/stat.h>
 #include <sys/time.h>
 
-enum { SECOND_US = 1000000,
-       DISORDER_US = SECOND_US, /* commit times are assumed to be in order apart from this */
-       SPARE_SEGMENTS = 3 };    /* the unused parts of the first and the last, and that of a new timeline */
+enum {
+    SECOND_US = 1000000,
+    DISORDER_US = SECOND_US, /* commit times are assumed to be in order apart from this */
+    SPARE_SEGMENTS = 3
+}; /* the unused parts of the first and the last, and that of a new timeline */
 
 /* ---- records ---- */
 
@@ -244,8 +246,9 @@ static bool check_history(struct search *s)
     bool same = text == NULL || history_text_kind(text) != HISTORY_GENUINE || !history_text_origin(text, &own) ||
                 s->path.n == 0 || own.lsn == s->path.lines[s->path.n - 1].lsn;
 
-    return same || copy_fail(c, "timeline %" PRIu32 " in the archive is not the cluster's: it begins elsewhere. Switch "
-                                "over, and take a new backup",
+    return same || copy_fail(c,
+                             "timeline %" PRIu32 " in the archive is not the cluster's: it begins elsewhere. Switch "
+                             "over, and take a new backup",
                              s->path.timeline);
 }
 
@@ -425,14 +428,15 @@ static bool find_cut(struct search *s, const json_t *backup)
     if (s->archive.failed || s->cut_lsn != 0)
         return !s->archive.failed;
     reachable_us = MAX(s->commit_us, backup_row_of(backup).stop * SECOND_US);
-    if (end >= s->stop_lsn && (s->target.time_us != 0 ? reachable_us == s->target.time_us
-                                                      : s->target.lsn != 0 && end >= s->target.lsn))
+    if (end >= s->stop_lsn &&
+        (s->target.time_us != 0 ? reachable_us == s->target.time_us : s->target.lsn != 0 && end >= s->target.lsn))
         return true;
     copy_time_text(reachable_us, time);
     lsn_text(end, lsn);
     if (end < s->stop_lsn) {
-        return copy_fail(c, "the backup %s is unusable: its WAL is missing or damaged at %s; the first missing segment "
-                            "is %s. To start from an older backup, name it with --backup LABEL",
+        return copy_fail(c,
+                         "the backup %s is unusable: its WAL is missing or damaged at %s; the first missing segment "
+                         "is %s. To start from an older backup, name it with --backup LABEL",
                          backup_row_of(backup).label, lsn, name);
     }
     if (gap <= newest) {
@@ -506,16 +510,17 @@ static const json_t *newest_backup(struct search *s, bool allow_doubtful)
             return backup;
     }
     if (s->passed_broken != NULL)
-        copy_fail(s->archive.copy, "no complete backup reaches the target: %s. Put that file back, or try without it "
-                                   "by --backup %s",
+        copy_fail(s->archive.copy,
+                  "no complete backup reaches the target: %s. Put that file back, or try without it "
+                  "by --backup %s",
                   s->fault, s->passed_broken);
     else if (oldest == NULL)
         copy_fail(s->archive.copy, "there is no backup%s of timeline %" PRIu32 " or its ancestors",
                   s->target.backup != NULL ? " with that label" : "", s->path.timeline);
     else
         copy_fail(s->archive.copy, "the target is before the restorable window, which begins at %s (%s)%s",
-                  copy_time_text((backup_row_of(oldest).stop + 1) * SECOND_US, time),
-                  backup_row_of(oldest).lsn_stop, json_given(s->archive.info, "former") != NULL ? FORMER_BACKUPS : "");
+                  copy_time_text((backup_row_of(oldest).stop + 1) * SECOND_US, time), backup_row_of(oldest).lsn_stop,
+                  json_given(s->archive.info, "former") != NULL ? FORMER_BACKUPS : "");
     return NULL;
 }
 
@@ -546,8 +551,9 @@ static bool check_tablespaces(struct search *s)
         return true;
     c->tablespace_lsn = s->tablespace_lsn;
     lsn_text(s->tablespace_lsn, lsn);
-    return copy_fail(c, "a tablespace was created at %s, between the backup and the target. Its directory may be in "
-                        "use on this host; restore in place, or on a host where it is empty",
+    return copy_fail(c,
+                     "a tablespace was created at %s, between the backup and the target. Its directory may be in "
+                     "use on this host; restore in place, or on a host where it is empty",
                      lsn);
 }
 

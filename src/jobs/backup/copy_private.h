@@ -107,8 +107,7 @@ uint32_t archived_head(struct archive *a);
 /* ---- copy_server.c ---- */
 
 /* PostgreSQL's defaults. Only very large segments raise them. */
-enum { COPY_MIN_WAL_SIZE = 80 << 20,
-       COPY_MAX_WAL_SIZE = 1 << 30 };
+enum { COPY_MIN_WAL_SIZE = 80 << 20, COPY_MAX_WAL_SIZE = 1 << 30 };
 
 /* The arguments of a server that contacts nobody, for recovery up to the plan's target or, without a plan, to the end
  * of pg_wal. They override postgresql.auto.conf, and no other file is read. Close ret->words. */

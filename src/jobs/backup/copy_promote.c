@@ -170,8 +170,8 @@ bool copy_replay_through(struct copy *c, const json_t *plan, uint32_t timeline)
     assert(c->fresh || c->disposable);
     path_join(wal, c->data_dir, "pg_wal");
     return may_promote(c, plan) && copy_mark(c, plan, timeline) &&
-           prepare_recovery(c, wal, (uint32_t)restore_plan_of(plan).timeline, timeline) &&
-           copy_replay(c, plan, true) && copy_stop(c);
+           prepare_recovery(c, wal, (uint32_t)restore_plan_of(plan).timeline, timeline) && copy_replay(c, plan, true) &&
+           copy_stop(c);
 }
 
 uint64_t copy_promote(struct copy *c, const json_t *plan, const struct copy_promotion *p)

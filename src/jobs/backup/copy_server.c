@@ -45,10 +45,12 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { POLL_MS = 10,
-       SPARE_LOCK_WORKERS = 50, /* for the tables that the replay creates */
-       KILL_ROUNDS = 500,
-       STOP_MS = 120000 };
+enum {
+    POLL_MS = 10,
+    SPARE_LOCK_WORKERS = 50, /* for the tables that the replay creates */
+    KILL_ROUNDS = 500,
+    STOP_MS = 120000
+};
 
 /* Replay needs these as high as the primary had them. */
 static const char *const limit_names[] = {"max_connections", "max_worker_processes", "max_wal_senders",
@@ -56,8 +58,8 @@ static const char *const limit_names[] = {"max_connections", "max_worker_process
 enum { LIMITS = sizeof(limit_names) / sizeof(limit_names[0]) };
 
 static const char *const fixed_settings[] = {
-    "config_file=/dev/null", "ident_file=/dev/null", "listen_addresses=", "ssl=off",
-    "shared_buffers=128MB", "huge_pages=off", COPY_LOCK_TIMEOUT,
+    "config_file=/dev/null", "ident_file=/dev/null", "listen_addresses=", "ssl=off", "shared_buffers=128MB",
+    "huge_pages=off", COPY_LOCK_TIMEOUT,
     /* The copy runs no workers and no commands of the original's. */
     "shared_preload_libraries=", "session_preload_libraries=", "max_logical_replication_workers=0",
     "primary_conninfo=", "synchronous_standby_names=", "archive_command=", "archive_cleanup_command=",
@@ -359,8 +361,9 @@ static bool watch(struct copy *c, const json_t *plan, struct replay *r)
     if (r->failed && (r->promotes || r->misses_page || r->open || !r->shut_down || r->stopped_lsn == 0))
         return copy_fail(c, "the copy cannot replay to its target: %s", *r->complaint ? r->complaint : "it has ended");
     if (!r->open && !r->promotes) {
-        snprintf(c->caveat, sizeof(c->caveat), "A transaction with more than 64 subtransactions was open at the "
-                                               "target, so the copy cannot be read before the switch");
+        snprintf(c->caveat, sizeof(c->caveat),
+                 "A transaction with more than 64 subtransactions was open at the "
+                 "target, so the copy cannot be read before the switch");
     }
     return r->stopped_lsn == restore_plan_of(plan).lsn ||
            copy_fail(c, "the copy has stopped at %s, which is not its target", lsn);

@@ -21,13 +21,15 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { BUSY_MS = 2, /* between two inspections while the work is ahead of the rate, which keeps its bursts short */
-       USUAL_MS = 20,
-       IDLE_MS = 100,        /* while no bytes move; the heartbeat would take more reading of /proc for progress */
-       PAUSE_MAX_MS = 10000, /* well below the time limits of pgBackRest's connections */
-       PIPE_BYTES = 1 << 20, /* the default of fs.pipe-max-size */
-       PROCESSES_MAX = 256,
-       EXIT_NO_ROOM = 3 };
+enum {
+    BUSY_MS = 2, /* between two inspections while the work is ahead of the rate, which keeps its bursts short */
+    USUAL_MS = 20,
+    IDLE_MS = 100,        /* while no bytes move; the heartbeat would take more reading of /proc for progress */
+    PAUSE_MAX_MS = 10000, /* well below the time limits of pgBackRest's connections */
+    PIPE_BYTES = 1 << 20, /* the default of fs.pipe-max-size */
+    PROCESSES_MAX = 256,
+    EXIT_NO_ROOM = 3
+};
 
 struct watch {
     pid_t job;

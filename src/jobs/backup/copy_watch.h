@@ -9,8 +9,10 @@
 
 #include <sys/types.h>
 
-enum watched_bytes { WATCH_DISK,    /* those read from or written to a disk, and not from its cache */
-                     WATCH_READS }; /* all that are read, also from the network */
+enum watched_bytes {
+    WATCH_DISK, /* those read from or written to a disk, and not from its cache */
+    WATCH_READS
+}; /* all that are read, also from the network */
 
 /* `rate` is in bytes a second, 0 for no limit. Returns the watching process, or -1 with a message. */
 pid_t copy_watch_start(struct copy *c, uint64_t rate, enum watched_bytes counted);

@@ -21,8 +21,10 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { MEMORY_MAX = 64 << 20, /* for files that the reader has yet to take */
-       AHEAD_NICE = 10 };     /* a live server may share the processors */
+enum {
+    MEMORY_MAX = 64 << 20, /* for files that the reader has yet to take */
+    AHEAD_NICE = 10
+}; /* a live server may share the processors */
 
 /* ---- one file ---- */
 
@@ -238,8 +240,8 @@ static int fetch_into_memory(struct fetch_ahead *p, const char *name)
 
 int fetch_ahead_open(struct fetch_ahead *p, const char *name)
 {
-    struct fetch_child *child = FIRST_OF(p->children, LENGTH_OF(p->children), c,
-                                         c->pid != 0 && same_text(c->name, name));
+    struct fetch_child *child =
+        FIRST_OF(p->children, LENGTH_OF(p->children), c, c->pid != 0 && same_text(c->name, name));
     char path[PG_PATH_LEN];
     int fd = -1;
 

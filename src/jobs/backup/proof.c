@@ -35,11 +35,13 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { NICE = 10,
-       SPARE_SHARE = 10, /* advice about room allows for this part more, for amcheck and the live server */
-       LOCK_TRIES = 30,
-       REMOVAL_TRIES = 6000,
-       LOCK_RETRY_MS = 100 };
+enum {
+    NICE = 10,
+    SPARE_SHARE = 10, /* advice about room allows for this part more, for amcheck and the live server */
+    LOCK_TRIES = 30,
+    REMOVAL_TRIES = 6000,
+    LOCK_RETRY_MS = 100
+};
 
 struct proof {
     struct copy copy;

@@ -29,9 +29,7 @@
 
 #define ADVICE "run `pgquorum scrub`, and then `pgquorum backup now --full`"
 
-enum { CHUNK = 1 << 20,
-       POLL_MS = 500,
-       WAIT_MS = 30000 }; /* for the member's replay, and for a relation's lock */
+enum { CHUNK = 1 << 20, POLL_MS = 500, WAIT_MS = 30000 }; /* for the member's replay, and for a relation's lock */
 
 struct proof_pages {
     struct backup_job *job;

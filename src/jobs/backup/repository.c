@@ -42,8 +42,7 @@ enum { SLOW_S = 10 };
 enum { WORDS_MAX = 8 };
 enum { FIRST_ERROR_MAX = 200 }; /* of two in one message */
 enum { WAL_RESERVE_MB = 256 };
-enum { LISTED_MAX = 150,
-       GAPS_MAX = 10 }; /* what fits into a line of the job's output */
+enum { LISTED_MAX = 150, GAPS_MAX = 10 }; /* what fits into a line of the job's output */
 
 static char marker[PG_PATH_LEN];
 
@@ -105,9 +104,9 @@ static struct restorable_window window_of(struct backup_job *job, PGconn *conn, 
     c.abandoned = json_object_get(job->host, "abandoned");
     c.expects_fork = member_flag(job->host, "expects_fork");
     newest = strcmp(given_up, PQgetvalue(res, 0, 1)) > 0 ? given_up : PQgetvalue(res, 0, 1);
-    key = json_pack("[O, s, O, O?, O?, s, b, i]", backups, PQgetvalue(res, 0, 0),
-                    json_object_get(job->host, "settings"), c.abandoned, json_object_get(job->host, "archive_changes"),
-                    given_up, c.expects_fork, hour);
+    key =
+        json_pack("[O, s, O, O?, O?, s, b, i]", backups, PQgetvalue(res, 0, 0), json_object_get(job->host, "settings"),
+                  c.abandoned, json_object_get(job->host, "archive_changes"), given_up, c.expects_fork, hour);
     cached = json_load_file(path_join(path, job->directory, "gaps.json"), 0, NULL);
     window = restorable_window_of(json_equal(key, restorable_window_of(cached).key) ? cached : NULL);
     if ((uint64_t)time(NULL) < window.until)
@@ -115,8 +114,8 @@ static struct restorable_window window_of(struct backup_job *job, PGconn *conn, 
     job->repository.progress = show_progress; /* nobody reads it, but a silent check is ended */
     job->repository.ctx = job;
     window = restorable_window_of(
-        copy_window(&c, &(struct copy_target){.timeline = (uint32_t)strtoul(PQgetvalue(res, 0, 0), NULL, 16)},
-                    newest, window.sizes));
+        copy_window(&c, &(struct copy_target){.timeline = (uint32_t)strtoul(PQgetvalue(res, 0, 0), NULL, 16)}, newest,
+                    window.sizes));
     if (c.has_rival)
         prove_alive(conn);
     while (json_array_size(window.gaps) > GAPS_MAX) {

@@ -21,8 +21,7 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { POLL_MS = 20,
-       REPEAT_MS = 60000 };
+enum { POLL_MS = 20, REPEAT_MS = 60000 };
 
 json_t *job_endpoint(const struct backup_job *job, const char *name)
 {

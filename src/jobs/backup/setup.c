@@ -45,8 +45,9 @@ static bool may_override(struct backup_job *job, const char *name, const char *v
     if (command ? backup_is_own_command(value) : strcmp(value, library ? "" : "on") == 0 || strcmp(value, "true") == 0)
         return true;
     if (strstr(file, "/postgresql.auto.conf") != NULL)
-        job_fail(job, "%s is set by ALTER SYSTEM; if pgquorum is to archive instead, run ALTER SYSTEM RESET %s on that "
-                      "member",
+        job_fail(job,
+                 "%s is set by ALTER SYSTEM; if pgquorum is to archive instead, run ALTER SYSTEM RESET %s on that "
+                 "member",
                  name, name);
     else if (is_set_in(job, "postgresql", name))
         job_fail(job, "%s is set in this member's file; if pgquorum is to archive instead, remove it there and reload",
@@ -54,8 +55,9 @@ static bool may_override(struct backup_job *job, const char *name, const char *v
     else if (library)
         job_fail(job, "archive_library is set; if pgquorum is to archive instead, remove it");
     else if (may == OVERRIDE_NOTHING && !is_set_in(job, "dynamic", name))
-        job_fail(job, "something else has set %s in postgresql.conf, so WAL does not reach the repository; pgquorum "
-                      "writes that file again unless the cluster is paused",
+        job_fail(job,
+                 "something else has set %s in postgresql.conf, so WAL does not reach the repository; pgquorum "
+                 "writes that file again unless the cluster is paused",
                  name);
     else if (may == OVERRIDE_NOTHING)
         job_fail(job, "%s is set in the dynamic configuration, so WAL does not reach the repository; remove it", name);
@@ -85,10 +87,7 @@ bool job_owns_archiving(struct backup_job *job, PGconn *conn, enum override may)
 /* A standby reloads its files when it is promoted, so only its archive_mode counts. */
 bool job_sees_archiving(struct backup_job *job, PGconn *conn)
 {
-    enum { IS_OFF,
-           IS_STANDBY,
-           COMMAND,
-           HAS_LIBRARY };
+    enum { IS_OFF, IS_STANDBY, COMMAND, HAS_LIBRARY };
     result_auto *res = PQexec(conn, "SELECT current_setting('archive_mode') = 'off', pg_is_in_recovery(), "
                                     "current_setting('archive_command'), "
                                     "current_setting('archive_library', true) <> ''");
@@ -102,8 +101,9 @@ bool job_sees_archiving(struct backup_job *job, PGconn *conn)
              (backup_is_own_command(result_text(res, 0, COMMAND)) && !result_flag(res, 0, HAS_LIBRARY)))
         return true;
     else
-        job_fail(job, "PostgreSQL still runs with another %s, so WAL does not reach the repository; run SELECT "
-                      "pg_reload_conf() on that member",
+        job_fail(job,
+                 "PostgreSQL still runs with another %s, so WAL does not reach the repository; run SELECT "
+                 "pg_reload_conf() on that member",
                  result_flag(res, 0, HAS_LIBRARY) ? "archive_library" : "archive_command");
     return false;
 }
@@ -133,8 +133,9 @@ static bool sees_mark(struct backup_job *job, const char *member, const char *ma
     if (file_head(mark_path(&job->settings, member, path), found, sizeof(found)) && eaccess(path, W_OK) == 0 &&
         strcmp(found, mark) == 0)
         return true;
-    return job_fail(job, "%s is not shared: this host cannot open a file that %s has written there. Mount one file "
-                         "system on all hosts, with the same user ID, or use --repository member:NAME",
+    return job_fail(job,
+                    "%s is not shared: this host cannot open a file that %s has written there. Mount one file "
+                    "system on all hosts, with the same user ID, or use --repository member:NAME",
                     job->settings.path, member != NULL ? member : "the primary") != NULL;
 }
 
@@ -203,8 +204,9 @@ static bool stanza_is_free(struct backup_job *job)
         return false;
     if (names.len == 0)
         return true;
-    job_fail(job, "the stanza %s already exists, and cannot get a new passphrase; " OTHER_STANZA " or, if an earlier "
-                  "setup of this cluster has printed a passphrase, give that with --passphrase-file",
+    job_fail(job,
+             "the stanza %s already exists, and cannot get a new passphrase; " OTHER_STANZA " or, if an earlier "
+             "setup of this cluster has printed a passphrase, give that with --passphrase-file",
              job->settings.stanza);
     return false;
 }
@@ -233,8 +235,9 @@ static bool stanza_can_continue(struct backup_job *job, const json_t *info)
     after = QUERY(job, conn, open_segment_sql); /* meanwhile this server may have archived it itself */
     if (names.len == 0 || !same_text(segment, result_text(after, 0, 0)))
         return after != NULL;
-    job_fail(job, "the stanza %s already has the WAL segment %s, which this primary is still writing, so it holds "
-                  "another history of this database; " OTHER_STANZA,
+    job_fail(job,
+             "the stanza %s already has the WAL segment %s, which this primary is still writing, so it holds "
+             "another history of this database; " OTHER_STANZA,
              job->settings.stanza, segment);
     return false;
 }
@@ -249,8 +252,9 @@ static json_t *explain_refused_stanza(struct backup_job *job)
     }
     if (strstr(b->errmsg, "unable to load info file") != NULL &&
         (strstr(b->errmsg, "CryptoError") != NULL || strstr(b->errmsg, "FormatError") != NULL)) {
-        return job_fail(job, "the stanza %s already exists with another passphrase or none, or is damaged; give its "
-                             "own passphrase, or " OTHER_STANZA,
+        return job_fail(job,
+                        "the stanza %s already exists with another passphrase or none, or is damaged; give its "
+                        "own passphrase, or " OTHER_STANZA,
                         b->stanza);
     }
     return NULL;
@@ -297,8 +301,8 @@ static json_t *create_stanza(struct backup_job *job)
         return json_object();
     if (!pgbackrest_run(&job->repository, (const char *[]){"stanza-create", NULL}, NULL))
         return explain_refused_stanza(job);
-    if (in_directory && file_head(mark_path(&job->settings, NULL, path), found, sizeof(found)) &&
-        found[0] != '\0' && found[strspn(found, "0123456789")] == '\0')
+    if (in_directory && file_head(mark_path(&job->settings, NULL, path), found, sizeof(found)) && found[0] != '\0' &&
+        found[strspn(found, "0123456789")] == '\0')
         mark = found;
     else if (in_directory && !leave_mark(job, NULL, mark))
         return NULL;

@@ -31,9 +31,9 @@ json_t *window_start_watch(const struct backup_job *job, const json_t *info, uin
     const struct backup_settings *s = &job->settings;
     char path[PG_PATH_LEN];
     json_auto_t *known = json_load_file(path_join(path, job->directory, "window-start.json"), 0, NULL);
-    json_auto_t *current = json_pack("{s:[s, s, s, O?], s:I, s:I}", "place", s->repository, s->repository_id, s->stanza,
-                                     json_object_get(info, "id"), "start", (json_int_t)start_s, "keep",
-                                     (json_int_t)s->keep_s);
+    json_auto_t *current =
+        json_pack("{s:[s, s, s, O?], s:I, s:I}", "place", s->repository, s->repository_id, s->stanza,
+                  json_object_get(info, "id"), "start", (json_int_t)start_s, "keep", (json_int_t)s->keep_s);
     bool same_place = json_equal(json_object_get(known, "place"), json_object_get(current, "place"));
 
     if (start_s == 0 || json_equal(known, current))

@@ -5,8 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { SAMPLE_MS = 5000,
-       STILL_MS = 60000 };
+enum { SAMPLE_MS = 5000, STILL_MS = 60000 };
 
 void archive_wait_line(struct archive_wait *w, const char *line, uint64_t now_ms)
 {

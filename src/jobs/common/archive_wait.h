@@ -13,9 +13,7 @@
 
 #define ARCHIVE_WAIT_OPTION "--archive-timeout=900"
 
-enum archive_phase { ARCHIVE_NOT_AWAITED,
-                     ARCHIVE_BEFORE_FILES,
-                     ARCHIVE_AFTER_FILES };
+enum archive_phase { ARCHIVE_NOT_AWAITED, ARCHIVE_BEFORE_FILES, ARCHIVE_AFTER_FILES };
 
 struct archive_wait { /* starts zeroed */
     enum archive_phase phase;

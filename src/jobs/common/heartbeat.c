@@ -7,8 +7,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { HEARTBEAT_S = 30,
-       HEARTBEAT_BYTES = 4 << 20 }; /* more than its own reading of /proc */
+enum { HEARTBEAT_S = 30, HEARTBEAT_BYTES = 4 << 20 }; /* more than its own reading of /proc */
 
 pid_t heartbeat_start(void (*beat)(void *ctx), void *ctx)
 {

@@ -51,9 +51,11 @@ PGconn *job_connect_to(struct backup_job *job, const json_t *login, const char *
 bool job_has_repository(const struct backup_job *job);
 /* False, with a message, if a shared directory is not the one that setup has checked. */
 bool job_sees_repository(struct backup_job *job);
-enum override { OVERRIDE_NOTHING,
-                OVERRIDE_UNUSED, /* archive_mode, and an empty command */
-                OVERRIDE_COMMAND };
+enum override {
+    OVERRIDE_NOTHING,
+    OVERRIDE_UNUSED, /* archive_mode, and an empty command */
+    OVERRIDE_COMMAND
+};
 /* False, with a message, if PostgreSQL has a setting that pgquorum's archiving cannot or may not override. */
 bool job_owns_archiving(struct backup_job *job, PGconn *conn, enum override may);
 /* False, with a message, if the running server does not archive as its files say. */

@@ -5,8 +5,7 @@
 
 #include <stdio.h>
 
-enum { MINUTE_S = 60,
-       HOUR_S = 3600 };
+enum { MINUTE_S = 60, HOUR_S = 3600 };
 
 const char *pace_time_left(struct pace *p, double percent)
 {

@@ -26,11 +26,13 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-enum { ARGUMENTS_MAX = 64,
-       ANSWER_S = 75, /* `check` waits a minute for the archiver */
-       ERRORS_LEN = 8192,
-       OUTPUT_MAX = 64 << 20,
-       MANIFEST_MAX = 1 << 30 };
+enum {
+    ARGUMENTS_MAX = 64,
+    ANSWER_S = 75, /* `check` waits a minute for the archiver */
+    ERRORS_LEN = 8192,
+    OUTPUT_MAX = 64 << 20,
+    MANIFEST_MAX = 1 << 30
+};
 
 #define DEAD_ARCHIVE                                                                                              \
     "the primary's WAL " PGBACKREST_NOT_ARCHIVED " the backup could begin, and the archive has received nothing " \

@@ -9,8 +9,10 @@
 #define PGBACKREST_PEER "pgbackrest"  /* the common name in every member's certificate */
 #define PGBACKREST_CERTIFICATE ".pem" /* behind the authority's ID: the key, the certificate and the authority's */
 
-enum { PGBACKREST_OTHER_DATABASE = 28, /* status of stanza-create */
-       PGBACKREST_LATER_LABEL = 106 }; /* of backup */
+enum {
+    PGBACKREST_OTHER_DATABASE = 28, /* status of stanza-create */
+    PGBACKREST_LATER_LABEL = 106
+}; /* of backup */
 
 #define PGBACKREST_HTTP_ERROR "HTTP request failed with " /* in a message, if an S3 server has answered */
 #define PGBACKREST_NOT_ARCHIVED "was not archived before" /* in a message, if a wait for the archive has failed */

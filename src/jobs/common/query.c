@@ -22,7 +22,7 @@ PGresult *job_query(struct backup_job *job, PGconn *conn, const char *const *wor
 PGconn *job_connect_first(struct backup_job *job, const json_t *logins, const char *database, const char *test_query,
                           bool *ret_busy)
 {
-    static const char *const refusals[] = {"pg_hba.conf", "authentication", "password", "permission denied",
+    static const char *const refusals[] = {"pg_hba.conf",   "authentication", "password", "permission denied",
                                            "not permitted", "does not exist", NULL};
 
     EACH_ITEM(logins, login) {

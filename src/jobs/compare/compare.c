@@ -37,15 +37,17 @@
 #include <time.h>
 #include <unistd.h>
 
-enum { HEADERS_MAX = 1024, /* in one query */
-       PAGE_MAX = 32768,
-       LOGGED_MAX = 1000,
-       RECENT_S = 3 * COMPARISON_EVERY_MS / 1000,
-       ATTEMPTS = 3,
-       NICE = 10,
-       POLL_MS = 100,
-       RETRY_MS = 1000,
-       REPLAY_MS = 30000 }; /* an idle primary can take 15 seconds to send its last record */
+enum {
+    HEADERS_MAX = 1024, /* in one query */
+    PAGE_MAX = 32768,
+    LOGGED_MAX = 1000,
+    RECENT_S = 3 * COMPARISON_EVERY_MS / 1000,
+    ATTEMPTS = 3,
+    NICE = 10,
+    POLL_MS = 100,
+    RETRY_MS = 1000,
+    REPLAY_MS = 30000
+}; /* an idle primary can take 15 seconds to send its last record */
 
 struct pair {
     struct backup_job *job;
@@ -341,10 +343,7 @@ static enum thirds ask_about_page(const struct pair *p, PGconn *conn, const stru
     static const char query[] =
         "SELECT header IS NOT NULL, length(header) > 0, ltrim(encode(header, 'hex'), '0') <> '', redo_lsn - '0/0' >= $4"
         " FROM pg_read_binary_file($1, $2, $3, true) header, pg_control_checkpoint()";
-    enum { EXISTS,
-           REACHES_PAGE,
-           IS_WRITTEN,
-           IS_FLUSHED };
+    enum { EXISTS, REACHES_PAGE, IS_WRITTEN, IS_FLUSHED };
     result_auto *page = QUERY(p->job, conn, query, s->file.text, NUMBER_TEXT((uint64_t)s->block * p->page_size),
                               NUMBER_TEXT(sizeof(struct page_header)), NUMBER_TEXT(s->lsn));
 
@@ -456,8 +455,7 @@ static bool compare_with(struct backup_job *job, const json_t *member, const str
     return ok;
 }
 
-json_t *compare_with_members(struct backup_job *job, const struct suspects *zeroes,
-                             const struct suspect_filter *filter)
+json_t *compare_with_members(struct backup_job *job, const struct suspects *zeroes, const struct suspect_filter *filter)
 {
     const json_t *others = json_object_get(job->host, "others");
     json_auto_t *uncompared = json_array();

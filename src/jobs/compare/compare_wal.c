@@ -16,8 +16,7 @@
 #include <sys/param.h>
 #include <unistd.h>
 
-enum { PIECE_BYTES = 1 << 20,
-       RESTORE_MS = 60000 };
+enum { PIECE_BYTES = 1 << 20, RESTORE_MS = 60000 };
 
 struct primary_wal {
     struct backup_job *job;
@@ -101,17 +100,16 @@ json_t *job_compare_wal(struct backup_job *job)
     static const char test_query[] = "SELECT pg_read_binary_file('PG_VERSION', 0, 0, true)";
     const json_t *in = job->host;
     uint64_t fork_lsn = member_count(in, "fork_lsn"), lsn = 0;
-    struct primary_wal wal = {.job = job,
-                              .history = member_text(in, "history"),
-                              .timeline = (uint32_t)member_count(in, "primary_timeline")};
-    struct wal_comparison comparison = {
-        .own = {"pg_wal", (uint32_t)member_count(in, "segment_size"), (uint32_t)member_count(in, "block_size"),
-                (uint32_t)member_count(in, "timeline")},
-        .own_lsn = member_count(in, "own_lsn"),
-        .from_lsn = member_count(in, "from_lsn"),
-        .until_lsn = fork_lsn != 0 ? fork_lsn : UINT64_MAX,
-        .open_other = open_segment,
-        .ctx = &wal};
+    struct primary_wal wal = {
+        .job = job, .history = member_text(in, "history"), .timeline = (uint32_t)member_count(in, "primary_timeline")};
+    struct wal_comparison comparison = {.own = {"pg_wal", (uint32_t)member_count(in, "segment_size"),
+                                                (uint32_t)member_count(in, "block_size"),
+                                                (uint32_t)member_count(in, "timeline")},
+                                        .own_lsn = member_count(in, "own_lsn"),
+                                        .from_lsn = member_count(in, "from_lsn"),
+                                        .until_lsn = fork_lsn != 0 ? fork_lsn : UINT64_MAX,
+                                        .open_other = open_segment,
+                                        .ctx = &wal};
     enum wal_agreement agreement;
     bool busy = false;
 

@@ -35,10 +35,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { LIST_BYTES_MAX = 1 << 30,
-       PAGES_PER_QUERY = 256,
-       READS_MAX = 3,
-       REREAD_MS = 20 };
+enum { LIST_BYTES_MAX = 1 << 30, PAGES_PER_QUERY = 256, READS_MAX = 3, REREAD_MS = 20 };
 
 static void drop_explained(struct lost_files *lost)
 {
@@ -155,9 +152,8 @@ static bool compare_sizes(struct lost_files *lost)
 static bool read_changed_pages(struct lost_files *lost, const struct lost_file *file, uint32_t *block, uint32_t end,
                                bool *ret_bad)
 {
-    static const char query[] =
-        "SELECT block, pg_read_binary_file($1, block::bigint * $3::bigint, $3::bigint, true),"
-        " current_setting('data_checksums') FROM unnest(string_to_array($2, ',')) block";
+    static const char query[] = "SELECT block, pg_read_binary_file($1, block::bigint * $3::bigint, $3::bigint, true),"
+                                " current_setting('data_checksums') FROM unnest(string_to_array($2, ',')) block";
     uint32_t size = lost->control.block_size;
     buf_auto blocks = {.max = LIST_BYTES_MAX};
     result_auto *res = NULL;

@@ -59,8 +59,8 @@ static enum text_code describe(const struct lost_files *lost, char ret[REASON_LE
         snprintf(ret, REASON_LEN, KEPT_NOTE_NO_LOSS "%zu file(s) that differed from those of %s, such as %.140s",
                  lost->nr, source, example);
     } else if (loss == CODE_LOSS_UNLIKELY) {
-        snprintf(ret, REASON_LEN, KEPT_NOTE_LOSS_UNLIKELY "has shortened %zu file(s) on %s, such as %.140s",
-                 lost->nr, source, example);
+        snprintf(ret, REASON_LEN, KEPT_NOTE_LOSS_UNLIKELY "has shortened %zu file(s) on %s, such as %.140s", lost->nr,
+                 source, example);
     } else {
         snprintf(ret, REASON_LEN, "%s%s has lost pages of %zu file(s), such as %.140s",
                  loss == CODE_LOSS_POSSIBLE ? KEPT_NOTE_LOSS_POSSIBLE : "", source, lost->nr, example);

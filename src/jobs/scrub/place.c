@@ -86,9 +86,9 @@ static bool suspects_read(struct backup_job *job, json_t *rows, struct suspects 
 bool place_save(struct backup_job *job, const struct place *p, uint64_t now_us)
 {
     json_auto_t *bad = suspects_json(&p->bad), *zeroes = suspects_json(&p->zeroes);
-    json_auto_t *stored = stored_place_json((struct stored_place){p->identity, p->began_us, now_us, p->reported_us,
-                                                                  p->restarted, p->directories, bad, p->overflow,
-                                                                  zeroes, p->request});
+    json_auto_t *stored =
+        stored_place_json((struct stored_place){p->identity, p->began_us, now_us, p->reported_us, p->restarted,
+                                                p->directories, bad, p->overflow, zeroes, p->request});
     text_auto *body = json_dumps(stored, JSON_COMPACT);
     json_auto_t *text = body != NULL ? json_sprintf("%" PRIu32 "\n%s", crc32c(0, body, strlen(body)), body) : NULL;
     struct job io = {0};

@@ -11,9 +11,11 @@
 #include "jobs/compare/relations.h"
 #include "pgquorum/pgdata/pgparse.h"
 
-enum { PLACE_IDLE_DAYS = 3, /* a scrub that has stood still for longer begins again */
-       PLACE_IDENTITY_LEN = 512,
-       PLACE_DIRECTORY_LEN = RELATION_PATH_LEN + 96 };
+enum {
+    PLACE_IDLE_DAYS = 3, /* a scrub that has stood still for longer begins again */
+    PLACE_IDENTITY_LEN = 512,
+    PLACE_DIRECTORY_LEN = RELATION_PATH_LEN + 96
+};
 
 struct place {
     char identity[PLACE_IDENTITY_LEN];

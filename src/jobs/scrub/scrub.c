@@ -42,16 +42,18 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-enum { CHUNK = 2 << 20,
-       BUFFER = 2 * CHUNK,
-       PIECES_MAX = 64,
-       SUSPECTS_MAX = 1000,
-       NICE = 10,
-       CHECKPOINT_MS = 60000,
-       POLL_MS = 100,
-       SAVE_MS = 3000,
-       SAVE_SHARE = 50, /* a long list of zeroes is saved less often */
-       REREADS = 3 };
+enum {
+    CHUNK = 2 << 20,
+    BUFFER = 2 * CHUNK,
+    PIECES_MAX = 64,
+    SUSPECTS_MAX = 1000,
+    NICE = 10,
+    CHECKPOINT_MS = 60000,
+    POLL_MS = 100,
+    SAVE_MS = 3000,
+    SAVE_SHARE = 50, /* a long list of zeroes is saved less often */
+    REREADS = 3
+};
 
 struct listed_file {
     struct relation_path path;
@@ -494,17 +496,16 @@ static json_t *conclude(struct scrub *s)
     obstacle = s->place.bad.nr > 0 ? old_data_obstacle(job->data_dir) : NULL;
     if (obstacle != NULL)
         obstacle = json_string_value(json_sprintf("its data cannot be kept beside a new copy: %s", obstacle));
-    return scrub_result_json((struct scrub_result){
-        .no_checksums = !s->control.control.checksums,
-        .ended_us = realtime_us(),
-        .reported_us = s->place.reported_us,
-        .resumed_from_us = s->resumed ? s->place.began_us : 0,
-        .bytes = s->done,
-        .pages = s->place.bad.nr,
-        .what = what,
-        .reset = reset,
-        .comparison = comparison,
-        .obstacle = obstacle});
+    return scrub_result_json((struct scrub_result){.no_checksums = !s->control.control.checksums,
+                                                   .ended_us = realtime_us(),
+                                                   .reported_us = s->place.reported_us,
+                                                   .resumed_from_us = s->resumed ? s->place.began_us : 0,
+                                                   .bytes = s->done,
+                                                   .pages = s->place.bad.nr,
+                                                   .what = what,
+                                                   .reset = reset,
+                                                   .comparison = comparison,
+                                                   .obstacle = obstacle});
 }
 
 json_t *job_scrub(struct backup_job *job)

@@ -13,8 +13,10 @@
 
 #define PUSH "archive-push"
 
-enum { EXCLUDES_SCHEMAS = 17,   /* the first vacuumdb that takes --exclude-schema with --all */
-       KEEPS_STATISTICS = 18 }; /* the first pg_upgrade that carries most of them over */
+enum {
+    EXCLUDES_SCHEMAS = 17, /* the first vacuumdb that takes --exclude-schema with --all */
+    KEEPS_STATISTICS = 18
+}; /* the first pg_upgrade that carries most of them over */
 
 /* The operator's own archive_command names the stanza and the configuration, so it is run with another subcommand. */
 static json_t *upgrade_own_stanza(struct report *r, const char *command)

@@ -22,10 +22,12 @@ struct record {
     uint64_t size, sent;
 };
 
-enum { RECORD_MAX = 2 * PG_PATH_LEN + 32,
-       BUNDLE_CHUNK = 256 << 10,
-       DIGEST_BYTES = 32,
-       DIGEST_LEN = 2 * DIGEST_BYTES + 1 };
+enum {
+    RECORD_MAX = 2 * PG_PATH_LEN + 32,
+    BUNDLE_CHUNK = 256 << 10,
+    DIGEST_BYTES = 32,
+    DIGEST_LEN = 2 * DIGEST_BYTES + 1
+};
 
 struct bundle_summary {
     uint64_t system_id;

@@ -14,10 +14,12 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-enum { RETRY_MS = 50,
-       HANDSHAKE_MS = 2000,
-       WRITE_MS = 20000,   /* then the primary gives up one receiver, ... */
-       READ_MS = 300000 }; /* ... and the others must not have given up on the primary */
+enum {
+    RETRY_MS = 50,
+    HANDSHAKE_MS = 2000,
+    WRITE_MS = 20000, /* then the primary gives up one receiver, ... */
+    READ_MS = 300000
+}; /* ... and the others must not have given up on the primary */
 
 static const char *raft_setting(const struct channel *c, const char *key)
 {

@@ -32,17 +32,19 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-enum { OLDEST_TARGET = 15,
-       MATCHES_ROLES = 16, /* the first version whose pg_hba.conf takes regular expressions */
-       RESERVE_MB = 128 };
+enum {
+    OLDEST_TARGET = 15,
+    MATCHES_ROLES = 16, /* the first version whose pg_hba.conf takes regular expressions */
+    RESERVE_MB = 128
+};
 
 /* ---- programs ---- */
 
 static bool has_version(struct report *r, const char *bin_dir, char version[NAME_LEN])
 {
-    static const char *const names[] = {"initdb", "pg_basebackup", "pg_controldata", "pg_ctl", "pg_dump", "pg_dumpall",
-                                        "pg_resetwal", "pg_restore", "pg_rewind", "pg_upgrade", "psql",
-                                        "vacuumdb"};
+    static const char *const names[] = {"initdb",    "pg_basebackup", "pg_controldata", "pg_ctl",
+                                        "pg_dump",   "pg_dumpall",    "pg_resetwal",    "pg_restore",
+                                        "pg_rewind", "pg_upgrade",    "psql",           "vacuumdb"};
     bool has = bin_dir[0] == '/';
 
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++)
@@ -68,10 +70,10 @@ static bool find_programs(struct report *r, char version[NAME_LEN])
     if (!found) {
         char hint[INSTALL_HINT_LEN];
 
-        return report_refuse(r, "the programs of PostgreSQL %u are not %s%s; install them (%s), or name their "
-                                "directory with --bin-dir",
-                             r->to, given[0] != '\0' ? "in " : "installed", given,
-                             postgres_install_hint(r->to, hint));
+        return report_refuse(r,
+                             "the programs of PostgreSQL %u are not %s%s; install them (%s), or name their "
+                             "directory with --bin-dir",
+                             r->to, given[0] != '\0' ? "in " : "installed", given, postgres_install_hint(r->to, hint));
     }
     snprintf(path, sizeof(path), PROGRAMS_RECORD, member_text(r->job->host, "state_dir"), r->to);
     snprintf(text, sizeof(text), "%s\n%s\n", member_text(r->job->host, "configured_bin_dir"), r->programs.bin_dir);
@@ -139,8 +141,9 @@ static bool check_place(struct report *r)
     (void)glob(path_join(pattern, r->paths.data, "*"), GLOB_APPEND, NULL, &found);
     for (size_t i = 0; i < found.gl_pathc; i++) {
         if (is_mount_point(found.gl_pathv[i])) {
-            return report_refuse(r, "%s is a mount point, so the data directory cannot be replaced; move its contents "
-                                    "into a subdirectory of that volume",
+            return report_refuse(r,
+                                 "%s is a mount point, so the data directory cannot be replaced; move its contents "
+                                 "into a subdirectory of that volume",
                                  found.gl_pathv[i]);
         }
     }
@@ -176,8 +179,9 @@ static void check_room(struct report *r)
     r->found.other_icu = indexes_other_icu(r);
     needed += indexes_room(r);
     if (statvfs(r->paths.work, &fs) != 0 || (uint64_t)fs.f_bavail * fs.f_frsize < needed) {
-        report_line(r, "refused", "there is too little room beside %s: %" PRIu64 " MB are free, and %" PRIu64 " MB are "
-                                  "needed",
+        report_line(r, "refused",
+                    "there is too little room beside %s: %" PRIu64 " MB are free, and %" PRIu64 " MB are "
+                    "needed",
                     r->paths.data, (uint64_t)fs.f_bavail * fs.f_frsize >> 20, needed >> 20);
     } else if (!can_exchange(r->paths.other)) {
         report_line(r, "refused", "cannot exchange directories beside %s: %s", r->paths.data, strerror(errno));
@@ -197,27 +201,31 @@ static void check_debian(struct report *r)
         const char *directory = found.gl_pathv[i][0] != '\0' ? dirname(found.gl_pathv[i]) : NULL;
 
         if (directory != NULL && same_file(directory, r->job->data_dir)) {
-            report_line(r, "refused", "purging the old package would delete the upgraded data through %s; remove that "
-                                      "link, and do not name it in config_dir",
+            report_line(r, "refused",
+                        "purging the old package would delete the upgraded data through %s; remove that "
+                        "link, and do not name it in config_dir",
                         directory);
         } else if (directory != NULL && access(directory, W_OK) == 0) {
             report_line(r, "ok", "Debian's cluster in %s will be unregistered, so that a purge spares the data",
                         directory);
         } else if (directory != NULL) {
-            report_line(r, "refused", "purging the old package would delete the upgraded data, and the agent cannot "
-                                      "unregister Debian's cluster; let it write to %s",
+            report_line(r, "refused",
+                        "purging the old package would delete the upgraded data, and the agent cannot "
+                        "unregister Debian's cluster; let it write to %s",
                         directory);
         }
     }
     if (debian != 0 && debian != r->to) {
-        report_line(r, "risk", "the files in %s move into %s; edit them there from now on. A rewind or base backup "
-                               "replaces them with another member's",
+        report_line(r, "risk",
+                    "the files in %s move into %s; edit them there from now on. A rewind or base backup "
+                    "replaces them with another member's",
                     r->job->config_dir, r->job->data_dir);
     }
     snprintf(path, sizeof(path), "/etc/postgresql/%u/main/postgresql.conf", r->to);
     if (access(path, F_OK) == 0 && debian != r->to) {
-        report_line(r, "risk", "Debian's psql may connect to the cluster %u/main instead of this one; if that is the "
-                               "empty one of the package, run `pg_dropcluster --stop %u main`",
+        report_line(r, "risk",
+                    "Debian's psql may connect to the cluster %u/main instead of this one; if that is the "
+                    "empty one of the package, run `pg_dropcluster --stop %u main`",
                     r->to, r->to);
     }
 }
@@ -230,9 +238,9 @@ static void check_archive(struct report *r)
     static const char *const names[] = {"archive_command", "archive_library", "restore_command"};
     struct backup_job *job = r->job;
     bool renewed = upgrade_job_of(job->arguments).new_archive;
-    bool needed = backup_settings_parse(json_object_get(job->host, "settings"), &job->settings,
-                                        job->repository.errmsg) == 0 &&
-                  job_has_repository(job);
+    bool needed =
+        backup_settings_parse(json_object_get(job->host, "settings"), &job->settings, job->repository.errmsg) == 0 &&
+        job_has_repository(job);
 
     for (size_t i = 0; i < sizeof(names) / sizeof(names[0]); i++) {
         const char *value = member_text(r->facts, names[i]);
@@ -243,8 +251,7 @@ static void check_archive(struct report *r)
             report_line(r, renewed ? "risk" : "refused",
                         "%s uses an archive that is not pgBackRest's, where the WAL of both versions would have the "
                         "same names; %s",
-                        names[i],
-                        renewed ? "the new version needs a new place" : "see docs/upgrade/major.md#backups");
+                        names[i], renewed ? "the new version needs a new place" : "see docs/upgrade/major.md#backups");
         }
     }
     if (needed && pgbackrest_version(&job->repository, r->to) == 0)

@@ -16,12 +16,12 @@
 #include <pthread.h>
 #include <stdio.h>
 
-enum { LATE_MS = 5000, /* how long after pg_upgrade a receiver may still turn up */
-       POLL_MS = 2 };
+enum {
+    LATE_MS = 5000, /* how long after pg_upgrade a receiver may still turn up */
+    POLL_MS = 2
+};
 
-enum receiver_state { RECEIVER_AWAITED,
-                      RECEIVER_CONNECTED,
-                      RECEIVER_FAILED };
+enum receiver_state { RECEIVER_AWAITED, RECEIVER_CONNECTED, RECEIVER_FAILED };
 
 struct receiver {
     struct channel channel; /* belongs to its thread while the receiver is awaited */

@@ -27,23 +27,27 @@
 #include <string.h>
 #include <sys/param.h>
 
-enum { TABLE_BYTES_PER_MS = 100 << 10,  /* a guess at how fast a rebuild reads the table, ... */
-       COMPUTED_BYTES_PER_MS = 5 << 10, /* ... or computes keys from it, ... */
-       INDEX_BYTES_PER_MS = 15 << 10,   /* ... sorts and writes the index, ... */
-       INDEX_MS = 20,                   /* ... and commits */
-       POLL_MS = 1000,
-       PROGRESS_LEN = 33,
-       SQL_MAX = 16384 };
+enum {
+    TABLE_BYTES_PER_MS = 100 << 10,  /* a guess at how fast a rebuild reads the table, ... */
+    COMPUTED_BYTES_PER_MS = 5 << 10, /* ... or computes keys from it, ... */
+    INDEX_BYTES_PER_MS = 15 << 10,   /* ... sorts and writes the index, ... */
+    INDEX_MS = 20,                   /* ... and commits */
+    POLL_MS = 1000,
+    PROGRESS_LEN = 33,
+    SQL_MAX = 16384
+};
 
 #define UNIQUE_VIOLATION "23505"
 
-#define IS_MARKED "(relfilenode = ANY (nullif(current_setting('pgquorum.reindex', true), '')::oid[]) OR c.oid IN " \
-                  "(SELECT indexrelid FROM pg_index WHERE NOT indisvalid AND "                                     \
-                  "indexrelid = ANY (nullif(current_setting('pgquorum.reindex_oids', true), '')::oid[])))"
+#define IS_MARKED                                                                                    \
+    "(relfilenode = ANY (nullif(current_setting('pgquorum.reindex', true), '')::oid[]) OR c.oid IN " \
+    "(SELECT indexrelid FROM pg_index WHERE NOT indisvalid AND "                                     \
+    "indexrelid = ANY (nullif(current_setting('pgquorum.reindex_oids', true), '')::oid[])))"
 #define MARKED "FROM pg_class c WHERE relkind = 'i' AND " IS_MARKED
 #define NAME "format('%s in %I', c.oid::regclass, current_database())"
-#define STALE "FROM pg_index JOIN pg_class c ON c.oid = indexrelid WHERE relkind = 'i' AND c.oid >= 16384 AND " \
-              "relpersistence <> 't' AND indisvalid AND (c.oid IN (SELECT oid FROM stale) OR " IS_MARKED ")"
+#define STALE                                                                                         \
+    "FROM pg_index JOIN pg_class c ON c.oid = indexrelid WHERE relkind = 'i' AND c.oid >= 16384 AND " \
+    "relpersistence <> 't' AND indisvalid AND (c.oid IN (SELECT oid FROM stale) OR " IS_MARKED ")"
 
 /* Runs a statement in all databases. It consists of `head`, the definition of `stale` (stale.h), and `tail`. */
 static json_t *query_stale(struct report *r, const char *head, const char *tail)
@@ -129,8 +133,9 @@ uint64_t indexes_announce(struct report *r)
     ms = sizes.tables_ms + sizes.indexes / INDEX_BYTES_PER_MS + json_object_size(names) * INDEX_MS;
     seconds = 1 + ms / 1000;
     note_stale(r, names);
-    report_line(r, "risk", "%zu index(es) could miss rows on PostgreSQL %u, so they are rebuilt before clients return, "
-                           "which takes about %u s of the pause: %s",
+    report_line(r, "risk",
+                "%zu index(es) could miss rows on PostgreSQL %u, so they are rebuilt before clients return, "
+                "which takes about %u s of the pause: %s",
                 json_object_size(names), r->to, (unsigned)seconds, r->found.stale_indexes);
     return seconds;
 }
@@ -142,8 +147,9 @@ static void refuse_leftovers(struct report *r)
                                                 "(SELECT indexrelid FROM pg_index WHERE NOT indisvalid) ORDER BY 1");
 
     if (json_object_size(names) > 0) {
-        report_line(r, "refused", "pg_upgrade would drop the indexes that the last upgrade could not rebuild; rebuild "
-                                  "them as `pgquorum doctor` says, or drop them: %s",
+        report_line(r, "refused",
+                    "pg_upgrade would drop the indexes that the last upgrade could not rebuild; rebuild "
+                    "them as `pgquorum doctor` says, or drop them: %s",
                     report_list(names));
     }
 }
@@ -168,16 +174,18 @@ void indexes_check(struct report *r)
 
 bool indexes_check_partitions(struct report *r)
 {
-    json_t *names = query_stale(r, "", "SELECT " NAME " FROM pg_class c WHERE relkind = 'p' "
-                                       "AND c.oid IN (SELECT oid FROM stale) ORDER BY 1");
+    json_t *names = query_stale(r, "",
+                                "SELECT " NAME " FROM pg_class c WHERE relkind = 'p' "
+                                "AND c.oid IN (SELECT oid FROM stale) ORDER BY 1");
 
     EACH_KEY(names, name)
         fprintf(stderr, "table with partitions by text: %s\n", name);
     if (json_object_size(names) == 0)
         return names != NULL;
-    return report_refuse(r, "%zu table(s) are partitioned by text that PostgreSQL %u may sort or convert differently, "
-                            "so queries would miss rows: %s. %s their partitions until after the upgrade; see "
-                            "docs/upgrade/major.md#partitions-by-text",
+    return report_refuse(r,
+                         "%zu table(s) are partitioned by text that PostgreSQL %u may sort or convert differently, "
+                         "so queries would miss rows: %s. %s their partitions until after the upgrade; see "
+                         "docs/upgrade/major.md#partitions-by-text",
                          json_object_size(names), r->to, report_list(names),
                          r->found.other_icu ? "Install a build of that version with the old one's ICU, or detach"
                                             : "Detach");
@@ -188,10 +196,9 @@ bool indexes_check_partitions(struct report *r)
 /* Does so once for each upgrade, which the system identifier tells apart. */
 bool indexes_mark(struct report *r)
 {
-    static const char head[] =
-        "DO $do$DECLARE files oid[]; oids oid[]; "
-        "upgrade text := (SELECT system_identifier FROM pg_control_system()); BEGIN "
-        "IF current_setting('pgquorum.reindex_for', true) = upgrade THEN RETURN; END IF;";
+    static const char head[] = "DO $do$DECLARE files oid[]; oids oid[]; "
+                               "upgrade text := (SELECT system_identifier FROM pg_control_system()); BEGIN "
+                               "IF current_setting('pgquorum.reindex_for', true) = upgrade THEN RETURN; END IF;";
     static const char tail[] =
         "SELECT array_agg(relfilenode), array_agg(c.oid) INTO files, oids " STALE "; "
         "IF files IS NULL THEN RETURN; END IF; "

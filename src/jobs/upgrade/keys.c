@@ -11,8 +11,10 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 
-enum { RESTRICTS_PATH = 17, /* the first version whose REINDEX ignores the session's search_path */
-       SQL_MAX = 32768 };
+enum {
+    RESTRICTS_PATH = 17, /* the first version whose REINDEX ignores the session's search_path */
+    SQL_MAX = 32768
+};
 
 /* The indexes among `stale` that call a function which is not PostgreSQL's own. */
 static const char candidates[] =
@@ -21,10 +23,7 @@ static const char candidates[] =
     "  SELECT array_agg(DISTINCT m[1]::oid) FROM regexp_matches(concat(indexprs, indpred),"
     "  ':(?:op)?funcid ([0-9]+)', 'g') m WHERE m[1]::oid >= 16384) f(functions)"
     " WHERE functions IS NOT NULL AND (SELECT relispopulated FROM pg_class WHERE oid = indrelid) AND c.oid IN ";
-enum { INDEX_OID,
-       INDEX_OWNER,
-       INDEX_NAME,
-       INDEX_FUNCTIONS };
+enum { INDEX_OID, INDEX_OWNER, INDEX_NAME, INDEX_FUNCTIONS };
 
 /* One role for each set of settings that the writers of the index's table have. Superusers may write to any table, and
  * so tell nothing about this one. */
@@ -72,8 +71,8 @@ static void add_element(struct buf *array, const char *text)
 /* Returns the answer of `comparison`, to be freed, or NULL. */
 static char *compare(const struct report *r, PGconn *conn, const char *index, const char *owner, const char *settings)
 {
-    result_auto *restricted = sql_try(
-        conn, SQL_WORDS("SELECT $1::text[] || 'search_path=pg_catalog, pg_temp'::text", settings));
+    result_auto *restricted =
+        sql_try(conn, SQL_WORDS("SELECT $1::text[] || 'search_path=pg_catalog, pg_temp'::text", settings));
     result_auto *roles = sql_try(conn, SQL_WORDS(writers, index));
     buf_auto given = {.max = FILE_LEN_MAX};
 
@@ -113,9 +112,10 @@ static void check_index(struct report *r, PGconn *conn, const PGresult *indexes,
     }
     remedy = sql_try(conn, SQL_WORDS(remedies, functions, settings, left_out));
     if (left_out[0] != '\0') {
-        report_line(r, "refused", "the index %s must be rebuilt, but its function may need the schema %s, which the "
-                                  "rebuild of a superuser's table leaves out, since other roles may create objects "
-                                  "there; in that database, run: %s",
+        report_line(r, "refused",
+                    "the index %s must be rebuilt, but its function may need the schema %s, which the "
+                    "rebuild of a superuser's table leaves out, since other roles may create objects "
+                    "there; in that database, run: %s",
                     name, left_out, result_text(remedy, 0, 0));
         return;
     }
@@ -124,17 +124,20 @@ static void check_index(struct report *r, PGconn *conn, const PGresult *indexes,
     if (answer == NULL || answer[0] == '\0')
         return;
     if (same_text(answer, "path")) {
-        report_line(r, "refused", "the index %s must be rebuilt, but its function needs the session's search_path, "
-                                  "which PostgreSQL %u ignores there; in that database, run: %s",
+        report_line(r, "refused",
+                    "the index %s must be rebuilt, but its function needs the session's search_path, "
+                    "which PostgreSQL %u ignores there; in that database, run: %s",
                     name, r->to, result_text(remedy, 0, 0));
     } else if (same_text(answer, "roles")) {
-        report_line(r, "refused", "the index %s must be rebuilt, but its keys depend on a setting, such as DateStyle, "
-                                  "in which the roles that write to it differ; give the function the right one: %s",
+        report_line(r, "refused",
+                    "the index %s must be rebuilt, but its keys depend on a setting, such as DateStyle, "
+                    "in which the roles that write to it differ; give the function the right one: %s",
                     name, result_text(remedy, 0, 1));
     } else {
-        report_line(r, "refused", "the index %s must be rebuilt, but its function fails for the table's owner "
-                                  "(SQLSTATE %.5s); drop the index, or give the function the setting that it needs, "
-                                  "such as search_path or DateStyle: %s",
+        report_line(r, "refused",
+                    "the index %s must be rebuilt, but its function fails for the table's owner "
+                    "(SQLSTATE %.5s); drop the index, or give the function the setting that it needs, "
+                    "such as search_path or DateStyle: %s",
                     name, answer, result_text(remedy, 0, 1));
     }
 }

@@ -47,8 +47,9 @@ PGconn *owner_connect(struct report *r, const char *database)
     " AND coalesce(context = 'user' AND (matters OR NOT pinned), name ~ '[.]' AND name !~ '^pgquorum[.]')"          \
     " ORDER BY name, level > 0, level DESC)"
 
-#define SUPERUSERS \
-    "superusers AS (SELECT r.oid FROM pg_roles r, pg_roles s WHERE s.rolsuper AND pg_has_role(r.oid, s.oid, 'MEMBER'))"
+#define SUPERUSERS                                                                                            \
+    "superusers AS (SELECT r.oid FROM pg_roles r, pg_roles s WHERE s.rolsuper AND pg_has_role(r.oid, s.oid, " \
+    "'MEMBER'))"
 #define OTHERS_MAY_CREATE                                                                    \
     "EXISTS (SELECT FROM pg_roles WHERE oid NOT IN (TABLE superusers) AND rolname !~ '^pg_'" \
     " AND has_schema_privilege(oid, n.oid, 'CREATE'))"

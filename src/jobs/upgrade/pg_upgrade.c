@@ -22,10 +22,12 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { JOBS_MAX = 8,
-       SPARE_LOCK_WORKERS = 100, /* in place of the background workers, which are turned off */
-       SLOT_CHECKSUM_AT = 4,     /* in ReplicationSlotOnDisk; it covers all that follows */
-       SLOT_DATABASE_AT = 80 };
+enum {
+    JOBS_MAX = 8,
+    SPARE_LOCK_WORKERS = 100, /* in place of the background workers, which are turned off */
+    SLOT_CHECKSUM_AT = 4,     /* in ReplicationSlotOnDisk; it covers all that follows */
+    SLOT_DATABASE_AT = 80
+};
 
 /* Background workers include those of subscriptions. The socket is in a private directory. A large cache would only
  * slow the start. */
@@ -89,12 +91,32 @@ static int run(struct member_upgrade *m, const char *hba)
     long processors = sysconf(_SC_NPROCESSORS_ONLN);
     unsigned jobs_nr = processors > 0 && processors < JOBS_MAX ? (unsigned)processors : JOBS_MAX;
     unsigned workers = SPARE_LOCK_WORKERS + lock_table_workers(p->data, jobs_nr, m->old.max_locks_per_transaction);
-    const char *argv[] = {"env", "-C", p->work, "LC_ALL=C", path_join(program, new_bin_dir, "pg_upgrade"),
-                          "--link", "--no-sync", "--jobs", jobs,
-                          "--old-bindir", upgrade_old_bin_dir(m->job), "--new-bindir", new_bin_dir,
-                          "--old-datadir", p->data, "--new-datadir", p->other,
-                          "--old-options", old_server, "--new-options", new_server,
-                          "--username", upgrade_job_of(m->job->arguments).user, "--socketdir", p->work, NULL};
+    const char *argv[] = {"env",
+                          "-C",
+                          p->work,
+                          "LC_ALL=C",
+                          path_join(program, new_bin_dir, "pg_upgrade"),
+                          "--link",
+                          "--no-sync",
+                          "--jobs",
+                          jobs,
+                          "--old-bindir",
+                          upgrade_old_bin_dir(m->job),
+                          "--new-bindir",
+                          new_bin_dir,
+                          "--old-datadir",
+                          p->data,
+                          "--new-datadir",
+                          p->other,
+                          "--old-options",
+                          old_server,
+                          "--new-options",
+                          new_server,
+                          "--username",
+                          upgrade_job_of(m->job->arguments).user,
+                          "--socketdir",
+                          p->work,
+                          NULL};
     buf_auto output = {.max = 64 << 20};
     int status;
 
@@ -107,8 +129,8 @@ static int run(struct member_upgrade *m, const char *hba)
              data_major(p->data) >= 15 ? "-c archive_library=" : "");
     snprintf(new_server, sizeof(new_server), BOTH_SERVERS "-c archive_mode=off", hba,
              lock_table_parameter(data_major(p->other)), workers);
-    status = program_run(&(struct program){.argv = argv, .input = "", .capture = CAPTURE_STDOUT | CAPTURE_STDERR},
-                         &output);
+    status =
+        program_run(&(struct program){.argv = argv, .input = "", .capture = CAPTURE_STDOUT | CAPTURE_STDERR}, &output);
     if (status < 0)
         file_failed(&m->io, "run", program);
     else if (status > 0)

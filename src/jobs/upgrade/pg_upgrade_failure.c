@@ -24,8 +24,7 @@
 
 #define KEPT_LOG "pg_upgrade.log"
 
-enum { TAIL_LEN = 1 << 20,
-       CAUSE_LEN = 300 }; /* leaves room in the job's error for the log's path */
+enum { TAIL_LEN = 1 << 20, CAUSE_LEN = 300 }; /* leaves room in the job's error for the log's path */
 
 /* The end of a file, to be freed; NULL if it cannot be read. */
 static char *read_tail(const char *path)
@@ -95,8 +94,9 @@ static void cause_in_log(const char *path, char ret[CAUSE_LEN])
             return;
         }
     }
-    snprintf(ret, CAUSE_LEN, "one of its programs has ended without an error message, as after a signal or on a full "
-                             "disk");
+    snprintf(ret, CAUSE_LEN,
+             "one of its programs has ended without an error message, as after a signal or on a full "
+             "disk");
 }
 
 /* The start of the paragraph that ends at `end`, or before the empty lines there. */

@@ -23,10 +23,12 @@
 #define LOGICAL_SLOTS "SELECT slot_name FROM pg_replication_slots WHERE plugin IS NOT NULL AND NOT temporary"
 #define LIBRARIES "SELECT probin FROM pg_proc WHERE prolang = 13 AND oid >= 16384 AND probin ~ '^[!#-~]+$'"
 
-enum { CARRIES_SLOTS = 17, /* the first old version whose logical slots and subscriptions pg_upgrade keeps */
-       POOLER_WAIT_S = 60, /* in conf/pgbouncer-managed.ini */
-       TABLE_MS = 10,      /* a guess at the dump and restore of a table that is not rehearsed */
-       FIXED_PAUSE_S = 4 };
+enum {
+    CARRIES_SLOTS = 17, /* the first old version whose logical slots and subscriptions pg_upgrade keeps */
+    POOLER_WAIT_S = 60, /* in conf/pgbouncer-managed.ini */
+    TABLE_MS = 10,      /* a guess at the dump and restore of a table that is not rehearsed */
+    FIXED_PAUSE_S = 4
+};
 
 /* ---- what does not carry over ---- */
 
@@ -38,22 +40,25 @@ static void check_replication(struct report *r)
     json_t *connected = carried ? report_values(r, LOGICAL_SLOTS " AND active") : NULL;
 
     if (!carried && json_object_size(subscriptions) > 0) {
-        report_line(r, "refused", "from PostgreSQL %u, subscriptions would lose their position; drop them, and create "
-                                  "them again afterwards: %s",
+        report_line(r, "refused",
+                    "from PostgreSQL %u, subscriptions would lose their position; drop them, and create "
+                    "them again afterwards: %s",
                     r->job->major, report_list(subscriptions));
     }
     EACH_KEY(slots, slot)
         json_array_append_new(lost, json_string(slot));
     r->found.slots_lost = lost;
     if (json_array_size(lost) > 0) {
-        report_line(r, "risk", "logical slots cannot be carried over %s: %s. Their consumers must create them "
-                               "again, and copy the data",
+        report_line(r, "risk",
+                    "logical slots cannot be carried over %s: %s. Their consumers must create them "
+                    "again, and copy the data",
                     carried ? "without a connected consumer" : "from a version before 17", report_list(slots));
     }
     if (json_object_size(connected) > 0) {
-        report_line(r, "risk", "the upgrade is canceled unless the consumers of these logical slots have confirmed "
-                               "every change when the primary stops: %s. For one that confirms only now and then, "
-                               "as Debezium does, stop the application's writes first",
+        report_line(r, "risk",
+                    "the upgrade is canceled unless the consumers of these logical slots have confirmed "
+                    "every change when the primary stops: %s. For one that confirms only now and then, "
+                    "as Debezium does, stop the application's writes first",
                     report_list(connected));
     }
 }
@@ -93,8 +98,9 @@ static void check_obstacles(struct report *r)
                                      "pg_ls_archive_statusdir() WHERE name = last_failed_wal || '.ready')");
 
     if (json_object_size(stuck) > 0) {
-        report_line(r, "refused", "archiving fails at %s, and the archive takes no WAL of the old version after the "
-                                  "upgrade; see `pgquorum doctor`",
+        report_line(r, "refused",
+                    "archiving fails at %s, and the archive takes no WAL of the old version after the "
+                    "upgrade; see `pgquorum doctor`",
                     report_list(stuck));
     }
     if (json_object_size(names) > 0) {
@@ -102,16 +108,18 @@ static void check_obstacles(struct report *r)
                     report_list(names));
     }
     if (json_object_size(report_values(r, "SELECT 1 WHERE 'template1' NOT IN (SELECT datname FROM pg_database)")) > 0) {
-        report_line(r, "refused", "pg_upgrade needs the database template1; run `CREATE DATABASE template1 TEMPLATE "
-                                  "template0 IS_TEMPLATE true`");
+        report_line(r, "refused",
+                    "pg_upgrade needs the database template1; run `CREATE DATABASE template1 TEMPLATE "
+                    "template0 IS_TEMPLATE true`");
     }
 }
 
 static void check_locks(struct report *r)
 {
     if (r->job->major < 19 && r->to >= 19 && report_is_configured(r, "max_locks_per_transaction")) {
-        report_line(r, "risk", "from PostgreSQL 19, the same number of locks needs twice the setting; afterwards run "
-                               "`pgquorum edit-config -p max_locks_per_transaction=%ld`",
+        report_line(r, "risk",
+                    "from PostgreSQL 19, the same number of locks needs twice the setting; afterwards run "
+                    "`pgquorum edit-config -p max_locks_per_transaction=%ld`",
                     2 * strtol(member_text(r->facts, "max_locks_per_transaction"), NULL, 10));
     }
 }
@@ -134,10 +142,31 @@ static void report_details(struct report *r, const char *level)
 static bool run_check(struct report *r)
 {
     const char *user = member_text(r->facts, "user"), *old_dir = upgrade_old_bin_dir(r->job);
-    const char *argv[] = {"pg_upgrade", "--check", "--link", "-b", old_dir, "-B", r->programs.bin_dir, "-d",
-                          r->paths.data, "-D", r->paths.other, "-U", user, "-p", member_text(r->facts, "port"), "-P",
-                          SCRATCH_PORT, "-s", r->paths.work, "-O", "-c max_worker_processes=0", "-o",
-                          "-c pgquorum_must_not_start=1", "--retain", NULL};
+    const char *argv[] = {"pg_upgrade",
+                          "--check",
+                          "--link",
+                          "-b",
+                          old_dir,
+                          "-B",
+                          r->programs.bin_dir,
+                          "-d",
+                          r->paths.data,
+                          "-D",
+                          r->paths.other,
+                          "-U",
+                          user,
+                          "-p",
+                          member_text(r->facts, "port"),
+                          "-P",
+                          SCRATCH_PORT,
+                          "-s",
+                          r->paths.work,
+                          "-O",
+                          "-c max_worker_processes=0",
+                          "-o",
+                          "-c pgquorum_must_not_start=1",
+                          "--retain",
+                          NULL};
     bool ok;
 
     if (json_object_size(report_values(r, "SELECT 1 FROM pg_roles WHERE oid = 10 AND NOT rolcanlogin")) > 0)
@@ -149,8 +178,9 @@ static bool run_check(struct report *r)
         return report_refuse(r, "cannot enter %s: %s", r->paths.work, strerror(errno));
     ok = report_run(r, NULL, argv);
     if (!ok && strstr(buf_cstr(&r->output), "connection to server on socket") != NULL) {
-        report_line(r, "risk", "pg_upgrade --check was not run, because %s cannot log in at the server's socket; if "
-                               "pg_upgrade objects later, the old version resumes",
+        report_line(r, "risk",
+                    "pg_upgrade --check was not run, because %s cannot log in at the server's socket; if "
+                    "pg_upgrade objects later, the old version resumes",
                     user);
         ok = true;
     } else if (!ok) {
@@ -180,12 +210,34 @@ static bool rehearse_database(struct report *r, const char *name, const char *fi
 {
     static const char creating[] = "pg_restore: creating ";
     bool is_template = strcmp(name, "template1") == 0;
-    const char *dump[] = {"pg_dump", "--schema-only", "--binary-upgrade", "--quote-all-identifiers", "--no-sync",
-                          "--no-subscriptions", "--no-tablespaces", "--lock-wait-timeout=60s", "-Fc", "-f", file, NULL};
-    const char *restore[] = {"pg_restore", "--create", "--exit-on-error", "--no-tablespaces", "--verbose", "-h",
-                             r->paths.work, "-p", SCRATCH_PORT, "-U", member_text(r->facts, "user"), "-d",
-                             is_template ? "postgres" : "template1", file,
-                             is_template || strcmp(name, "postgres") == 0 ? "--clean" : NULL, NULL};
+    const char *dump[] = {"pg_dump",
+                          "--schema-only",
+                          "--binary-upgrade",
+                          "--quote-all-identifiers",
+                          "--no-sync",
+                          "--no-subscriptions",
+                          "--no-tablespaces",
+                          "--lock-wait-timeout=60s",
+                          "-Fc",
+                          "-f",
+                          file,
+                          NULL};
+    const char *restore[] = {"pg_restore",
+                             "--create",
+                             "--exit-on-error",
+                             "--no-tablespaces",
+                             "--verbose",
+                             "-h",
+                             r->paths.work,
+                             "-p",
+                             SCRATCH_PORT,
+                             "-U",
+                             member_text(r->facts, "user"),
+                             "-d",
+                             is_template ? "postgres" : "template1",
+                             file,
+                             is_template || strcmp(name, "postgres") == 0 ? "--clean" : NULL,
+                             NULL};
     const char *object = "the schema", *complaint;
 
     job_progress("rehearsing the schema of %s", name);
@@ -222,9 +274,10 @@ static bool leave_out_large_databases(struct report *r, json_t *names, uint64_t 
 
         if (tables <= locks * processes)
             continue;
-        report_line(r, "risk", "the schema of %s was not tried, and the pause is a guess: the primary cannot lock %ld "
-                               "tables. To try it, run `pgquorum edit-config -p max_locks_per_transaction=%ld` and "
-                               "restart the members",
+        report_line(r, "risk",
+                    "the schema of %s was not tried, and the pause is a guess: the primary cannot lock %ld "
+                    "tables. To try it, run `pgquorum edit-config -p max_locks_per_transaction=%ld` and "
+                    "restart the members",
                     name, tables, locks + tables / processes);
         json_object_del(names, name);
         *untried_ms += (uint64_t)tables * TABLE_MS;
@@ -239,10 +292,22 @@ static bool rehearse_schema(struct report *r, uint64_t *untried_ms)
     json_t *names = report_databases(r);
     const char *user = member_text(r->facts, "user"); /* the dump creates every role but the current one */
     char file[PG_PATH_LEN];
-    const char *dump[] = {"pg_dumpall", "--roles-only", "--binary-upgrade", "--no-role-passwords", "--no-sync",
-                          "--quote-all-identifiers", "--role", user, "-f", file, NULL};
-    const char *restore[] = {"psql", "-Xq", "--set=ON_ERROR_STOP=1", "-h", r->paths.work, "-p", SCRATCH_PORT, "-U",
-                             user, "-d", "template1", "-f", file, NULL};
+    const char *dump[] = {"pg_dumpall",
+                          "--roles-only",
+                          "--binary-upgrade",
+                          "--no-role-passwords",
+                          "--no-sync",
+                          "--quote-all-identifiers",
+                          "--role",
+                          user,
+                          "-f",
+                          file,
+                          NULL};
+    const char *restore[] = {"psql",       "-Xq",         "--set=ON_ERROR_STOP=1",
+                             "-h",         r->paths.work, "-p",
+                             SCRATCH_PORT, "-U",          user,
+                             "-d",         "template1",   "-f",
+                             file,         NULL};
     bool ok;
 
     if (names == NULL || !leave_out_large_databases(r, names, untried_ms))

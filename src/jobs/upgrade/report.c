@@ -14,9 +14,11 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { LINES_LEN = 2500, /* a member's status carries them */
-       LIST_LEN = 200,
-       COMPLAINT_LEN = 360 };
+enum {
+    LINES_LEN = 2500, /* a member's status carries them */
+    LIST_LEN = 200,
+    COMPLAINT_LEN = 360
+};
 
 const char *upgrade_new_bin_dir(const struct backup_job *job)
 {
@@ -66,9 +68,8 @@ void report_line(struct report *r, const char *level, const char *format, ...)
     if (full && !first)
         return;
     r->bytes += strlen(text);
-    json_array_append_new(r->found.lines,
-                          json_pack("{s:s, s:s+}", "level", level, "text", text,
-                                    r->bytes > LINES_LEN ? " (further lines are left out)" : ""));
+    json_array_append_new(r->found.lines, json_pack("{s:s, s:s+}", "level", level, "text", text,
+                                                    r->bytes > LINES_LEN ? " (further lines are left out)" : ""));
 }
 
 const char *report_list(json_t *values)
@@ -78,8 +79,8 @@ const char *report_list(json_t *values)
 
     text[0] = '\0';
     for (void *at = json_object_iter(values); at != NULL && len < LIST_LEN; at = json_object_iter_next(values, at)) {
-        len += (size_t)snprintf(text + len, sizeof(text) - len, "%s%.80s", len > 0 ? ", " : "",
-                                json_object_iter_key(at));
+        len +=
+            (size_t)snprintf(text + len, sizeof(text) - len, "%s%.80s", len > 0 ? ", " : "", json_object_iter_key(at));
         left--;
     }
     if (left > 0)

@@ -38,8 +38,9 @@ void role_settings_check(struct report *r)
         result = sql_try(scratch, SQL_WORDS(result_text(items, i, 0)));
         PQclear(sql_try(scratch, SQL_WORDS("ROLLBACK")));
         if (!result_ok(result)) {
-            report_line(r, "refused", "PostgreSQL %u does not accept a setting that all roles have; remove it with "
-                                      "`ALTER ROLE ALL RESET %s`",
+            report_line(r, "refused",
+                        "PostgreSQL %u does not accept a setting that all roles have; remove it with "
+                        "`ALTER ROLE ALL RESET %s`",
                         r->to, result_text(items, i, 1));
         }
     }

@@ -47,8 +47,9 @@ static void initdb_options(const struct report *r, struct options *o)
 /* The restore of the schema, and of slots and subscriptions, needs as much of these as the old server has. */
 static bool write_parameters(struct report *r)
 {
-    static const char *const names[] = {"shared_preload_libraries", "wal_level", "max_locks_per_transaction",
-                                        "max_connections", "max_replication_slots", "max_prepared_transactions"};
+    static const char *const names[] = {"shared_preload_libraries",  "wal_level",
+                                        "max_locks_per_transaction", "max_connections",
+                                        "max_replication_slots",     "max_prepared_transactions"};
     json_t *values = json_pack("{s:s, s:s, s:s, s:s}", "listen_addresses", "", "lc_messages", "C", "log_line_prefix",
                                "", "unix_socket_directories", r->paths.work);
     buf_auto text = {.max = FILE_LEN_MAX};
@@ -67,8 +68,8 @@ static bool write_parameters(struct report *r)
 
 bool scratch_create(struct report *r, bool sync)
 {
-    const char *argv[PG_ARGV_MAX] = {"initdb", "--auth-local=trust", "--auth-host=reject", "--locale=C", "--pgdata",
-                                     r->paths.other};
+    const char *argv[PG_ARGV_MAX] = {"initdb",     "--auth-local=trust", "--auth-host=reject",
+                                     "--locale=C", "--pgdata",           r->paths.other};
     struct options o = {.words.max = FILE_LEN_MAX};
     struct job io = {0}; /* only receives the error message */
 

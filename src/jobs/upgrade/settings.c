@@ -45,7 +45,7 @@ struct carry {
  * tree_carry() links the operator's other files in the data directory. */
 static bool is_configuration(const char *name, const struct stat *st)
 {
-    static const char *const others[] = {"*.signal", "pgsql_tmp*", "*.log", "log", KEPT_COPY_FILE,
+    static const char *const others[] = {"*.signal",   "pgsql_tmp*",  "*.log",       "log",   KEPT_COPY_FILE,
                                          "start.conf", "pg_ctl.conf", "environment", "pgdata"};
 
     if (ANY_OF(others, LENGTH_OF(others), other, fnmatch(*other, name, 0) == 0))
@@ -179,8 +179,9 @@ static bool handle_unknown(struct carry *c, const char *name, const char *path, 
     struct report *r = c->report;
 
     if (generated && c->judged && !text_listed(translated, name)) {
-        report_line(r, "refused", "PostgreSQL %u has no parameter %s; remove it with `pgquorum edit-config -p %s=`, or "
-                                  "from this member's file",
+        report_line(r, "refused",
+                    "PostgreSQL %u has no parameter %s; remove it with `pgquorum edit-config -p %s=`, or "
+                    "from this member's file",
                     r->to, name, name);
     } else if (!generated && (copied == NULL || (c->stays && !system))) {
         report_line(r, "refused", "PostgreSQL %u has no parameter %s; remove it from %s, line %u", r->to, name,

@@ -14,8 +14,10 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { NAMED_BYTES = 1200, /* of the lines for single columns; the report has little room (report.c) */
-       LINE_LEN = 700 };
+enum {
+    NAMED_BYTES = 1200, /* of the lines for single columns; the report has little room (report.c) */
+    LINE_LEN = 700
+};
 
 /* A row for each column. The largest partition stands for its table.
  *
@@ -51,13 +53,15 @@ static const char columns[] =
     "  AND (typcategory = 'S' OR t.oid = ANY ('{json,jsonb,xml,text[],varchar[],regconfig}'::regtype[])))"
     "  a(texts, has_config, mentioned)"
     " ORDER BY 6";
-enum { COLUMN_OWNER,
-       COLUMN_TEXTS, /* this and the next are for `sample` */
-       COLUMN_VECTOR,
-       COLUMN_SOURCE,
-       COLUMN_HAS_CONFIG, /* the table has a column of the type regconfig */
-       COLUMN_NAME,
-       COLUMN_STATEMENT };
+enum {
+    COLUMN_OWNER,
+    COLUMN_TEXTS, /* this and the next are for `sample` */
+    COLUMN_VECTOR,
+    COLUMN_SOURCE,
+    COLUMN_HAS_CONFIG, /* the table has a column of the type regconfig */
+    COLUMN_NAME,
+    COLUMN_STATEMENT
+};
 
 #define SAMPLE OWNER_SAMPLE("given[1]::oid", "400")
 
@@ -141,8 +145,9 @@ void stems_check(struct report *r)
         check_database(r, database, lines);
     if (json_object_size(lines) == 0)
         return;
-    report_line(r, "risk", "PostgreSQL %u stems the words of %zu stored tsvector column(s) differently. Searches miss "
-                           "rows until you run these statements after the upgrade, as the tables' owners:",
+    report_line(r, "risk",
+                "PostgreSQL %u stems the words of %zu stored tsvector column(s) differently. Searches miss "
+                "rows until you run these statements after the upgrade, as the tables' owners:",
                 r->to, json_object_size(lines));
     EACH_KEY(lines, line) {
         fprintf(stderr, "tsvector column to compute again: %s\n", line);

@@ -12,15 +12,14 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { PAGE_LEN = 8192,
-       PAGE_HEADER_LEN = 24 };
+enum { PAGE_LEN = 8192, PAGE_HEADER_LEN = 24 };
 
 /* These describe the old server or its past. A converted standby has the primary's pg_control, so with its old record
  * of provenance it would pass for one that was promoted by hand. */
 static const char *const left_behind[] = {
-    "autoprewarm.blocks", "backup_label", "backup_label.old", "backup_manifest", "current_logfiles", "lost+found",
-    "pg_upgrade_output.d", "postmaster.opts", "postmaster.pid", "tablespace_map", "tablespace_map.old",
-    KEPT_INHERITANCE_FILE, KEPT_PROVENANCE_FILE, KEPT_STARTS_FILE, NULL};
+    "autoprewarm.blocks", "backup_label",        "backup_label.old",   "backup_manifest", "current_logfiles",
+    "lost+found",         "pg_upgrade_output.d", "postmaster.opts",    "postmaster.pid",  "tablespace_map",
+    "tablespace_map.old", KEPT_INHERITANCE_FILE, KEPT_PROVENANCE_FILE, KEPT_STARTS_FILE,  NULL};
 
 static bool begins_with_one_of(const char *path, const char *const *names)
 {

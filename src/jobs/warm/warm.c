@@ -21,12 +21,7 @@
 #include <string.h>
 
 enum { BLOCK_BYTES = 8192 }; /* only where the kernel does not count reads */
-enum { DATABASE,
-       TABLESPACE,
-       FILENODE,
-       FORK,
-       WORDS,
-       BITS };
+enum { DATABASE, TABLESPACE, FILENODE, FORK, WORDS, BITS };
 
 /* Options of the login, because log_statement judges a whole query before a SET in it runs. */
 #define QUIET                                                                                         \
@@ -156,8 +151,8 @@ static void pace(struct warm *w, uint64_t blocks, uint64_t began_ms)
 static bool load(struct warm *w, const PGresult *list, int row)
 {
     const char *values[] = {PQgetvalue(list, row, TABLESPACE), PQgetvalue(list, row, FILENODE),
-                            PQgetvalue(list, row, FORK), PQgetvalue(list, row, WORDS), PQgetvalue(list, row, BITS),
-                            w->result.serves_reads ? "false" : "true"};
+                            PQgetvalue(list, row, FORK),       PQgetvalue(list, row, WORDS),
+                            PQgetvalue(list, row, BITS),       w->result.serves_reads ? "false" : "true"};
     uint64_t began_ms = monotonic_ms();
     result_auto *res = PQexecPrepared(w->conn, "", LENGTH_OF(values), values, NULL, NULL, 0);
     bool ok = PQntuples(res) == 1;

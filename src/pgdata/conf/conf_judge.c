@@ -20,9 +20,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { TEXT_MAX = 4 << 20,
-       LOG_MAX = 1 << 16,
-       HEADER_LINES = 2 };
+enum { TEXT_MAX = 4 << 20, LOG_MAX = 1 << 16, HEADER_LINES = 2 };
 
 void conf_judge_free(struct conf_judge *judge)
 {
@@ -61,11 +59,24 @@ static bool is_tls(const char *name)
 /* False for the recovery settings and those that the agent changes itself. A test start cannot judge them. */
 static bool is_tried(const char *name)
 {
-    static const char *const names[] = {
-        "synchronous_standby_names", "synchronized_standby_slots", "sync_replication_slots",
-        "hot_standby_feedback", "wal_receiver_status_interval", "wal_retrieve_retry_interval", "restart_after_crash",
-        "max_standby_streaming_delay", "max_standby_archive_delay", "wal_recycle", "recovery_init_sync_method",
-        "listen_addresses", "port", "cluster_name", "hba_file", "ident_file", "summarize_wal", NULL};
+    static const char *const names[] = {"synchronous_standby_names",
+                                        "synchronized_standby_slots",
+                                        "sync_replication_slots",
+                                        "hot_standby_feedback",
+                                        "wal_receiver_status_interval",
+                                        "wal_retrieve_retry_interval",
+                                        "restart_after_crash",
+                                        "max_standby_streaming_delay",
+                                        "max_standby_archive_delay",
+                                        "wal_recycle",
+                                        "recovery_init_sync_method",
+                                        "listen_addresses",
+                                        "port",
+                                        "cluster_name",
+                                        "hba_file",
+                                        "ident_file",
+                                        "summarize_wal",
+                                        NULL};
 
     return !pgconf_is_recovery(name) && !pgconf_is_custom(name) && !text_listed(names, name);
 }
@@ -107,8 +118,8 @@ json_t *conf_fingerprints(const char *config_dir, const char *conf)
     json_auto_t *values = values_on_disk(conf);
 
     return json_pack("{s:I, s:I, s:I, s:I}", "pg_hba", file_fingerprint(config_dir, "pg_hba"), "pg_ident",
-                     file_fingerprint(config_dir, "pg_ident"), "ssl", values_fingerprint(values, is_tls),
-                     "parameters", values_fingerprint(values, is_tried));
+                     file_fingerprint(config_dir, "pg_ident"), "ssl", values_fingerprint(values, is_tls), "parameters",
+                     values_fingerprint(values, is_tried));
 }
 
 /* Whether the settings on disk with this fingerprint were in effect on this member, so that it may fall back on them.

@@ -144,7 +144,7 @@ bool conf_access_error(const char *log, const char *path, unsigned header_lines,
 bool conf_start_error(const char *log, char ret[REASON_LEN])
 {
     static const char *const shortages[] = {
-        "No space left", "quota exceeded", "Cannot allocate memory", "out of memory", "malloc failure",
+        "No space left",         "quota exceeded",      "Cannot allocate memory",  "out of memory", "malloc failure",
         "failed to map segment", "Too many open files", "temporarily unavailable", "shared memory", NULL};
     char text[LINE_LEN];
 

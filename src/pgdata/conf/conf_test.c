@@ -91,8 +91,8 @@ static bool needs_passphrase(const struct conf_test_in *in, const json_t *files)
 /* Adds the TLS files to `overrides` with absolute paths, because a test start has another data directory. */
 static bool add_tls_files(const struct conf_test_in *in, const char *test_identity, json_t *overrides)
 {
-    static const char *const names[] = {"ssl_cert_file", "ssl_key_file", "ssl_ca_file",
-                                        "ssl_crl_file", "ssl_dh_params_file", "ssl_crl_dir"};
+    static const char *const names[] = {"ssl_cert_file", "ssl_key_file",       "ssl_ca_file",
+                                        "ssl_crl_file",  "ssl_dh_params_file", "ssl_crl_dir"};
     size_t known = sizeof(names) / sizeof(names[0]) - (in->program->major < 14);
     char path[PATH_LEN];
 
@@ -135,8 +135,7 @@ static bool try_server(const struct conf_test_in *in, char ret_error[REASON_LEN]
 
 /* Checks that libraries meant for sessions can be loaded. A test start has no session, so the postmaster preloads them.
  * A library may object to that, so only a failure to load it counts. */
-static bool try_libraries(const struct conf_test_in *in, const char *list, const char *path,
-                          char ret_error[REASON_LEN])
+static bool try_libraries(const struct conf_test_in *in, const char *list, const char *path, char ret_error[REASON_LEN])
 {
     json_auto_t *overrides = without_shared_libraries();
 

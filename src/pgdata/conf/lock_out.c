@@ -20,9 +20,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum match { NO,
-             MAYBE,
-             YES };
+enum match { NO, MAYBE, YES };
 
 struct login {
     const char *purpose, *database;
@@ -194,9 +192,7 @@ static enum match match_application(char f[HBA_FIELDS][HBA_FIELD_LEN], const cha
                 any_tls && same_text(f[HBA_ADDRESS], "all") ? YES : MAYBE);
 }
 
-enum admission { BY_NO_RULE,
-                 BY_SCRAM_ALONE,
-                 BY_OTHER_METHOD };
+enum admission { BY_NO_RULE, BY_SCRAM_ALONE, BY_OTHER_METHOD };
 
 /* How the rules of this list may admit the login. */
 static enum admission admission_of(const json_t *list, const char *host, const char *database, const char *role)

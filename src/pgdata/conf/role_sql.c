@@ -25,13 +25,12 @@ void role_append(struct buf *out, PGconn *conn, const struct config_role *role, 
     if (identifier == NULL || literal == NULL || (role->password != NULL && password == NULL)) {
         out->failed = true;
     } else {
-        buf_printf(
-            out,
-            "DO $pgquorum$ BEGIN IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname ="
-            " %s) THEN CREATE ROLE %s; END IF; END $pgquorum$;"
-            " ALTER ROLE %s WITH %s%s%s; ",
-            literal, identifier, identifier, attributes, password != NULL ? " PASSWORD " : "",
-            password != NULL ? password : "");
+        buf_printf(out,
+                   "DO $pgquorum$ BEGIN IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname ="
+                   " %s) THEN CREATE ROLE %s; END IF; END $pgquorum$;"
+                   " ALTER ROLE %s WITH %s%s%s; ",
+                   literal, identifier, identifier, attributes, password != NULL ? " PASSWORD " : "",
+                   password != NULL ? password : "");
     }
     PQfreemem(identifier);
     PQfreemem(literal);

@@ -16,8 +16,7 @@
 #include <sys/stat.h>
 #include <sys/wait.h>
 
-enum { SILENCE_MS = 20000,
-       TEST_ARGV_MAX = 48 };
+enum { SILENCE_MS = 20000, TEST_ARGV_MAX = 48 };
 
 #define TEST_DIRECTORY "/tmp/pgquorum-check-XXXXXX" /* short enough for a socket */
 #define TWO_LARGEST_SEGMENTS "2GB"
@@ -63,8 +62,17 @@ static enum program_result ask(const struct server_program *program, const char 
                                const char *extra, unsigned capture, struct buf *out)
 {
     char option[PG_PATH_LEN + 64];
-    const char *argv[] = {program->exe, "-C", name, "-D", program->data_dir, option, "--lc_messages=C",
-                          "--log_min_messages=warning", "--log_error_verbosity=default", extra, NULL};
+    const char *argv[] = {program->exe,
+                          "-C",
+                          name,
+                          "-D",
+                          program->data_dir,
+                          option,
+                          "--lc_messages=C",
+                          "--log_min_messages=warning",
+                          "--log_error_verbosity=default",
+                          extra,
+                          NULL};
 
     snprintf(option, sizeof(option), "--config-file=%s", conf);
     return run(argv, capture, NULL, out);
@@ -129,10 +137,10 @@ static bool put_configuration(const char *directory, const json_t *settings)
 {
     static const char no_logins[] = "local all all reject\n";
     const struct pgconf_in in = {.config_dir = directory};
-    json_auto_t *all = json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s}", "listen_addresses", "",
-                                 "unix_socket_directories", directory, "shared_buffers", "1MB", "huge_pages", "off",
-                                 "lc_messages", "C", "cluster_name", "pgquorum check", "min_wal_size",
-                                 TWO_LARGEST_SEGMENTS, "max_wal_size", TWO_LARGEST_SEGMENTS);
+    json_auto_t *all =
+        json_pack("{s:s, s:s, s:s, s:s, s:s, s:s, s:s, s:s}", "listen_addresses", "", "unix_socket_directories",
+                  directory, "shared_buffers", "1MB", "huge_pages", "off", "lc_messages", "C", "cluster_name",
+                  "pgquorum check", "min_wal_size", TWO_LARGEST_SEGMENTS, "max_wal_size", TWO_LARGEST_SEGMENTS);
     buf_auto text = {.max = 1 << 16};
     bool written = all != NULL && (settings == NULL || json_object_update(all, (json_t *)settings) == 0);
 
@@ -178,15 +186,26 @@ static bool put_auto_conf(const struct server_program *program, const char *dire
 enum program_result server_program_try_start(const struct server_program *program, const char *conf,
                                              const json_t *overrides, struct buf *log)
 {
-    static const char *const before_15[] = {
-        "--logging_collector=off", "--shared_buffers=1MB", "--wal_buffers=-1", "--huge_pages=off",
-        "--shared_memory_type=mmap", "--max_connections=1", "--superuser_reserved_connections=0",
-        "--max_prepared_transactions=0", "--max_locks_per_transaction=10", "--max_pred_locks_per_transaction=10",
-        "--track_activity_query_size=100"};
-    const char *argv[TEST_ARGV_MAX] = {
-        program->exe, "--listen_addresses=", "--unix_socket_directories=", "--ssl_passphrase_command=",
-        "--log_destination=stderr", "--log_line_prefix=", "--log_min_messages=fatal", "--log_error_verbosity=default",
-        "--lc_messages=C"};
+    static const char *const before_15[] = {"--logging_collector=off",
+                                            "--shared_buffers=1MB",
+                                            "--wal_buffers=-1",
+                                            "--huge_pages=off",
+                                            "--shared_memory_type=mmap",
+                                            "--max_connections=1",
+                                            "--superuser_reserved_connections=0",
+                                            "--max_prepared_transactions=0",
+                                            "--max_locks_per_transaction=10",
+                                            "--max_pred_locks_per_transaction=10",
+                                            "--track_activity_query_size=100"};
+    const char *argv[TEST_ARGV_MAX] = {program->exe,
+                                       "--listen_addresses=",
+                                       "--unix_socket_directories=",
+                                       "--ssl_passphrase_command=",
+                                       "--log_destination=stderr",
+                                       "--log_line_prefix=",
+                                       "--log_min_messages=fatal",
+                                       "--log_error_verbosity=default",
+                                       "--lc_messages=C"};
     char directory[] = TEST_DIRECTORY;
     enum program_result result = PROGRAM_UNKNOWN;
     buf_auto options = {.max = 1 << 16};

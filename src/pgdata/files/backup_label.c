@@ -43,8 +43,8 @@ static struct label_evidence gather(const char *data_dir, const char *label_path
     evidence.exclusive = strstr(text, "\nBACKUP METHOD: pg_start_backup\n") != NULL;
     evidence.has_signal = has_file(data_dir, "standby.signal") || has_file(data_dir, "recovery.signal");
     evidence.has_tablespaces = has_file(data_dir, "tablespace_map");
-    evidence.label_as_written = label.st_ctim.tv_sec == label.st_mtim.tv_sec &&
-                                label.st_ctim.tv_nsec == label.st_mtim.tv_nsec;
+    evidence.label_as_written =
+        label.st_ctim.tv_sec == label.st_mtim.tv_sec && label.st_ctim.tv_nsec == label.st_mtim.tv_nsec;
     evidence.label_changed = label.st_ctime;
     evidence.control_changed = control.st_ctime;
     if (stat(path_join(path, data_dir, "postmaster.opts"), &options) == 0)

@@ -31,54 +31,54 @@ const struct neighbour neighbours[NEIGHBOUR_KINDS] = {
                         PROOF_CLEAN | PROOF_DISK_LOW, KEPT_OLD_DATA, .moved_by_reset = true},
     [NEIGHBOUR_DAMAGED] = {".pgquorum-damaged", "", "the data from before a healing by 0.4.0", "a scrub or the agent",
                            PROOF_CLEAN | PROOF_DISK_LOW, KEPT_OLD_DATA, .moved_by_reset = true},
-    [NEIGHBOUR_FILES] = {".pgquorum-files-", "*", "files that another member has lost", "the operator",
-                         0, KEPT_FILES, .moved_by_reset = true},
-    [NEIGHBOUR_SALVAGE] = {".salvage-", "*", "commits that the primary lacks", "the operator",
-                           0, KEPT_COMMITS, .moved_by_reset = true},
+    [NEIGHBOUR_FILES] = {".pgquorum-files-", "*", "files that another member has lost", "the operator", 0, KEPT_FILES,
+                         .moved_by_reset = true},
+    [NEIGHBOUR_SALVAGE] = {".salvage-", "*", "commits that the primary lacks", "the operator", 0, KEPT_COMMITS,
+                           .moved_by_reset = true},
     [NEIGHBOUR_COPYING] = {".pgquorum-copying", "", "an unfinished copy of the data directory", "a salvage",
                            PROOF_ORIGINAL, NOT_SHOWN, .moved_by_reset = true},
-    [NEIGHBOUR_FAILED] = {".failed", "", "what a failed bootstrap has left", "the next bootstrap",
-                          PROOF_SUPERSEDED, NOT_SHOWN, .moved_by_reset = true},
+    [NEIGHBOUR_FAILED] = {".failed", "", "what a failed bootstrap has left", "the next bootstrap", PROOF_SUPERSEDED,
+                          NOT_SHOWN, .moved_by_reset = true},
     [NEIGHBOUR_REWOUND] = {".pgquorum-rewound", "", "half-rewound data that a bootstrap has replaced", "the operator",
                            0, NOT_SHOWN, .moved_by_reset = true},
-    [NEIGHBOUR_TEST_RESTORE] = {".pgquorum-proof", OR_INSIDE, "a test restore", "a test restore",
-                                PROOF_RELEASED, NOT_SHOWN, .moved_by_reset = true},
+    [NEIGHBOUR_TEST_RESTORE] = {".pgquorum-proof", OR_INSIDE, "a test restore", "a test restore", PROOF_RELEASED,
+                                NOT_SHOWN, .moved_by_reset = true},
     [NEIGHBOUR_RESTORE] = {".restore-", NUMBER, "a restored copy, or the data that it has replaced", "that restore",
                            PROOF_RELEASED, NOT_SHOWN, .moved_by_reset = true},
     /* The live server may use these, and `reset` then finds them by its links. */
     [NEIGHBOUR_RESTORE_TABLESPACES] = {".restore-", NUMBER ".tablespaces-" NUMBER, "a restored copy's tablespaces",
                                        "that restore", PROOF_RELEASED, .shown = NOT_SHOWN},
-    [NEIGHBOUR_FETCHED_WAL] = {".pgquorum-fetched", "", "archived WAL that a restore has read", "that restore",
-                               0, NOT_SHOWN, .moved_by_reset = true},
-    [NEIGHBOUR_UPGRADE] = {".upgrade", OR_INSIDE, "files of a major upgrade", "a major upgrade",
-                           PROOF_UNUSED, NOT_SHOWN, .moved_by_reset = true},
+    [NEIGHBOUR_FETCHED_WAL] = {".pgquorum-fetched", "", "archived WAL that a restore has read", "that restore", 0,
+                               NOT_SHOWN, .moved_by_reset = true},
+    [NEIGHBOUR_UPGRADE] = {".upgrade", OR_INSIDE, "files of a major upgrade", "a major upgrade", PROOF_UNUSED,
+                           NOT_SHOWN, .moved_by_reset = true},
     /* Its name has the system identifier, so only a member of the same cluster goes on with it. */
-    [NEIGHBOUR_BACKLOG] = {".unarchived-", NUMBER, "WAL that the archive lacks", "the archiver, file by file",
-                           0, .shown = NOT_SHOWN},
+    [NEIGHBOUR_BACKLOG] = {".unarchived-", NUMBER, "WAL that the archive lacks", "the archiver, file by file", 0,
+                           .shown = NOT_SHOWN},
     [NEIGHBOUR_PARKED] = {".pgquorum-empty", "", "the data directory's owner and mode", "a base backup, if it is empty",
                           0, NOT_SHOWN, .moved_by_reset = true},
-    [NEIGHBOUR_MARKER] = {".pgquorum-unfinished", "*", "a marker of unfinished work", "the end of that work",
-                          0, NOT_SHOWN, .moved_by_reset = true},
-    [NEIGHBOUR_RESERVE] = {".pgquorum-reserve", "", "the disk's reserve", "`reserve` or `reset`",
-                           0, NOT_SHOWN, .moved_by_reset = true},
-    [NEIGHBOUR_LOG] = {".pgquorum-log", "", "PostgreSQL's log, during a rejoin", "the next start, if it is empty",
-                       0, NOT_SHOWN, .moved_by_reset = true},
+    [NEIGHBOUR_MARKER] = {".pgquorum-unfinished", "*", "a marker of unfinished work", "the end of that work", 0,
+                          NOT_SHOWN, .moved_by_reset = true},
+    [NEIGHBOUR_RESERVE] = {".pgquorum-reserve", "", "the disk's reserve", "`reserve` or `reset`", 0, NOT_SHOWN,
+                           .moved_by_reset = true},
+    [NEIGHBOUR_LOG] = {".pgquorum-log", "", "PostgreSQL's log, during a rejoin", "the next start, if it is empty", 0,
+                       NOT_SHOWN, .moved_by_reset = true},
 
     /* The data directory and its parts. */
-    [NEIGHBOUR_DATA] = {"", "", "the member's data", "a base backup or a bootstrap",
-                        PROOF_MARKED | PROOF_DISABLED, NOT_SHOWN, .only_emptied = true},
+    [NEIGHBOUR_DATA] = {"", "", "the member's data", "a base backup or a bootstrap", PROOF_MARKED | PROOF_DISABLED,
+                        NOT_SHOWN, .only_emptied = true},
     [NEIGHBOUR_TABLESPACE] = {"/pg_tblspc/", "*/PG_*", "a tablespace's files", "a restore or a major upgrade",
                               PROOF_DISABLED | PROOF_UNUSED, .shown = NOT_SHOWN},
     [NEIGHBOUR_WAL_STATUS] = {"/pg_wal/", "?(./)@(archive_status|summaries)", "records about the old version's WAL",
                               "a major upgrade", PROOF_UNUSED, NOT_SHOWN, .only_emptied = true},
-    [NEIGHBOUR_OLD_WAL] = {"/pg_wal/pgquorum.old", "", "the old version's WAL", "a major upgrade",
-                           PROOF_UNUSED, .shown = NOT_SHOWN},
+    [NEIGHBOUR_OLD_WAL] = {"/pg_wal/pgquorum.old", "", "the old version's WAL", "a major upgrade", PROOF_UNUSED,
+                           .shown = NOT_SHOWN},
     [NEIGHBOUR_MOVED_WAL] = {"/pg_wal.pgquorum-moved", "", "WAL that was copied to its own disk", "a base backup",
                              PROOF_MARKED, .shown = NOT_SHOWN},
 
     /* If the data directory's parent is not writable, the jobs' own directory stands in for the data directory. */
-    [NEIGHBOUR_JOB_RESTORE] = {"/proof-data", OR_INSIDE, "a test restore", "a test restore",
-                               PROOF_RELEASED, .shown = NOT_SHOWN},
+    [NEIGHBOUR_JOB_RESTORE] = {"/proof-data", OR_INSIDE, "a test restore", "a test restore", PROOF_RELEASED,
+                               .shown = NOT_SHOWN},
 
     /* Elsewhere, after the link from the data directory is gone. */
     [NEIGHBOUR_UNLINKED_TABLESPACE] = {NULL, "*/PG_" NUMBER "_" NUMBER, "a tablespace of an unfinished copy",
@@ -88,9 +88,9 @@ const struct neighbour neighbours[NEIGHBOUR_KINDS] = {
 };
 
 const char *const postgres_entries[] = {
-    "PG_VERSION", "base", "global", "pg_commit_ts", "pg_dynshmem", "pg_logical", "pg_multixact",
-    "pg_notify", "pg_replslot", "pg_serial", "pg_snapshots", "pg_stat", "pg_stat_tmp", "pg_subtrans",
-    "pg_tblspc", "pg_twophase", "pg_wal", "pg_xact", NULL};
+    "PG_VERSION", "base",        "global",    "pg_commit_ts", "pg_dynshmem", "pg_logical",  "pg_multixact",
+    "pg_notify",  "pg_replslot", "pg_serial", "pg_snapshots", "pg_stat",     "pg_stat_tmp", "pg_subtrans",
+    "pg_tblspc",  "pg_twophase", "pg_wal",    "pg_xact",      NULL};
 
 char *neighbour_path(char ret[PG_PATH_LEN], const char *data_dir, enum neighbour_kind kind)
 {

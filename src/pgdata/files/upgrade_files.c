@@ -24,10 +24,12 @@
 #define RESOLVED "resolved"
 #define SLOTS "slots" /* state files that a cancel puts back into pg_replslot */
 
-enum { HELD_FD = 777, /* under this number, a job and all its descendants have the lock file open */
-       POLL_MS = 10,
-       SHUTDOWN_MS = 20000,
-       END_MS = 25000 };
+enum {
+    HELD_FD = 777, /* under this number, a job and all its descendants have the lock file open */
+    POLL_MS = 10,
+    SHUTDOWN_MS = 20000,
+    END_MS = 25000
+};
 
 struct marker {
     unsigned from, to;
@@ -218,8 +220,8 @@ static int refuse_foreign(struct job *job, const char *path, const char *name, c
     (void)name;
     (void)ctx;
     real_path(path, real);
-    return job_error(job, ERR_EXISTS,
-                     "the tablespace directory %s of the new version exists already; move it away", real);
+    return job_error(job, ERR_EXISTS, "the tablespace directory %s of the new version exists already; move it away",
+                     real);
 }
 
 struct version {

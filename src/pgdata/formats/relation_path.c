@@ -8,8 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { DEFAULT_TABLESPACE = 1663,
-       GLOBAL_TABLESPACE = 1664 };
+enum { DEFAULT_TABLESPACE = 1663, GLOBAL_TABLESPACE = 1664 };
 
 static bool take_text(const char **at, const char *text)
 {

@@ -135,8 +135,7 @@ static const char *parse_line(const char *line, char ret[REASON_LEN])
             const char *rest = at + strlen(severities[s]);
             const char *message = strstr(rest, format->before_message);
 
-            if (message == NULL ||
-                strncmp(rest, format->after_severity, strlen(format->after_severity)) != 0)
+            if (message == NULL || strncmp(rest, format->after_severity, strlen(format->after_severity)) != 0)
                 continue;
             copy_message(severities[s], message + strlen(format->before_message), format->escape, ret);
             first = at;
@@ -379,16 +378,11 @@ bool server_log_blocks(const char *log, struct logged_blocks *ret)
 /* ---- the clients' errors ---- */
 
 /* ERROR in PostgreSQL's message catalogs. */
-static const char *const error_severities[] = {
-    "ERROR", "FEHLER", "ERREUR", "ERRORE", "ERRO", "FEL", "BŁĄD", "HATA", "CHYBA", "ΣΦΑΛΜΑ", "ОШИБКА", "ПОМИЛКА",
-    "오류", "错误", "錯誤", "エラー", "შეცდომა"};
+static const char *const error_severities[] = {"ERROR", "FEHLER", "ERREUR", "ERRORE", "ERRO",   "FEL",
+                                               "BŁĄD",  "HATA",   "CHYBA",  "ΣΦΑΛΜΑ", "ОШИБКА", "ПОМИЛКА",
+                                               "오류",  "错误",   "錯誤",   "エラー", "შეცდომა"};
 
-enum { CSV_ROLE = 1,
-       CSV_DATABASE = 2,
-       CSV_PID = 3,
-       CSV_SEVERITY = 11,
-       CSV_SQLSTATE = 12,
-       CSV_MESSAGE = 13 };
+enum { CSV_ROLE = 1, CSV_DATABASE = 2, CSV_PID = 3, CSV_SEVERITY = 11, CSV_SQLSTATE = 12, CSV_MESSAGE = 13 };
 
 const char *server_log_next_line(struct log_lines *lines, const char **piece)
 {
@@ -660,8 +654,8 @@ static const char *find_severity(const char *line, const char *severity, const s
 /* The first severity counts, since the message may have the words of another. */
 bool server_log_message(const char *line, struct logged_message *ret)
 {
-    static const char *const english[] = {"DEBUG", "LOG", "INFO", "NOTICE", "WARNING", "ERROR", "FATAL",
-                                          "PANIC", "DETAIL", "HINT", "CONTEXT", "QUERY", "LOCATION", "STATEMENT"};
+    static const char *const english[] = {"DEBUG", "LOG",    "INFO", "NOTICE",  "WARNING", "ERROR",    "FATAL",
+                                          "PANIC", "DETAIL", "HINT", "CONTEXT", "QUERY",   "LOCATION", "STATEMENT"};
     const struct format *format = NULL;
     const char *first = NULL, *text, *time = starts_with(line, "{") ? line + strcspn(line, "0123456789") : line;
 

@@ -4,12 +4,7 @@
 #include <string.h>
 
 /* ReplicationSlotOnDisk, version 5. */
-enum { VERSION_AT = 8,
-       CONFIRMED_AT = 112,
-       SYNCED_AT = 193,
-       FAILOVER_AT = 194,
-       STATE_LEN = 200,
-       STATE_VERSION = 5 };
+enum { VERSION_AT = 8, CONFIRMED_AT = 112, SYNCED_AT = 193, FAILOVER_AT = 194, STATE_LEN = 200, STATE_VERSION = 5 };
 
 enum slot_updater slot_state_updater(const uint8_t *state, size_t len)
 {

@@ -223,8 +223,8 @@ bool sql_has(const char *text, const char *words)
 /* A rule has semicolons inside parentheses, and a function between BEGIN ATOMIC and END. CASE has an END too. */
 static bool ends_statement(struct sql_split *split, struct sql_token token)
 {
-    bool opens_block = (split->after_begin && token_is(token, "ATOMIC")) ||
-                       (split->blocks > 0 && token_is(token, "CASE"));
+    bool opens_block =
+        (split->after_begin && token_is(token, "ATOMIC")) || (split->blocks > 0 && token_is(token, "CASE"));
 
     split->ambiguous |= token_is(token, "\\") || (split->after_escapes && token.kind == SQL_STRING);
     split->after_escapes = token.kind == SQL_STRING && is_letter(token.text[0]);

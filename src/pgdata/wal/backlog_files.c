@@ -43,11 +43,7 @@ enum {
 };
 
 /* In order of preference. */
-enum place { BESIDE_WAL,
-             BESIDE_DATA,
-             IN_RAFT,
-             IN_WAL,
-             PLACES };
+enum place { BESIDE_WAL, BESIDE_DATA, IN_RAFT, IN_WAL, PLACES };
 
 struct places {
     char wal[BACKLOG_PATH_LEN];

@@ -8,8 +8,7 @@
  * archive would have a gap. A file is "pending" while pg_wal has a .ready file for it, and "kept" once it is in a
  * backlog directory, where PostgreSQL cannot remove it. These functions block: call them in the thread pool. */
 
-enum { BACKLOG_PATH_LEN = 1100,
-       BACKLOG_NAME_LEN = 48 };
+enum { BACKLOG_PATH_LEN = 1100, BACKLOG_NAME_LEN = 48 };
 
 /* The archive's copy of a segment, while it is compared. In pg_wal, PostgreSQL removes such a file after a crash. */
 #define BACKLOG_COPY "xlogtemp.pgquorum-copy"

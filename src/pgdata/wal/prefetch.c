@@ -14,9 +14,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { ROUNDS = 200,
-       ROUND_US = 5 * 1000,
-       COMMAND_LINE_LEN = 8192 };
+enum { ROUNDS = 200, ROUND_US = 5 * 1000, COMMAND_LINE_LEN = 8192 };
 
 /* Whether this is the absolute path of the directory, or of a file in it. */
 static bool names_directory(const char *argument, const char *wal_dir)

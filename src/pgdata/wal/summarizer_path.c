@@ -4,8 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { TIMELINE_LEN = 8,
-       SEGMENT_LEN = 24 };
+enum { TIMELINE_LEN = 8, SEGMENT_LEN = 24 };
 
 bool summarizer_needs_partial(const char *const *names, size_t nr, size_t i)
 {

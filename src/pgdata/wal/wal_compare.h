@@ -25,9 +25,11 @@ enum wal_agreement wal_compare(const struct wal_comparison *comparison, uint64_t
 
 /* What follows own_lsn on the other side, whose WAL is flushed up to until_lsn. A damaged record cannot be compared,
  * but the link of its successor shows whose history it belongs to. */
-enum wal_sequel { WAL_SEQUEL_AWAITED, /* it may not have flushed a whole record there yet */
-                  WAL_SEQUEL_OURS,    /* a valid record, which links to our last one */
-                  WAL_SEQUEL_OTHER }; /* anything else, or it cannot be read */
+enum wal_sequel {
+    WAL_SEQUEL_AWAITED, /* it may not have flushed a whole record there yet */
+    WAL_SEQUEL_OURS,    /* a valid record, which links to our last one */
+    WAL_SEQUEL_OTHER
+}; /* anything else, or it cannot be read */
 enum wal_sequel wal_sequel(const struct wal_comparison *comparison);
 
 #endif

@@ -430,8 +430,8 @@ bool wal_record_spans(const char *dir, uint32_t segment_size, uint32_t block_siz
         position.lsn % 8 != 0 || lsn % block_size != 0)
         return false;
     choose_target(&r, &position);
-    spans = record_spans(&r, skip_page_header(&r, position.lsn), lsn) ||
-            ends_in_abandoned_record(&r, position.lsn, lsn);
+    spans =
+        record_spans(&r, skip_page_header(&r, position.lsn), lsn) || ends_in_abandoned_record(&r, position.lsn, lsn);
     close_segment(&r);
     free(r.lines);
     return spans;
@@ -622,8 +622,7 @@ enum wal_end_result wal_search(const struct wal_files *files, uint64_t max_bytes
     cursor->previous = r.previous;
     close_segment(&r);
     free(r.lines);
-    return r.failed ? WAL_END_UNKNOWN : lsn != 0 ? WAL_END_MORE
-                                                 : WAL_END_FOUND;
+    return r.failed ? WAL_END_UNKNOWN : lsn != 0 ? WAL_END_MORE : WAL_END_FOUND;
 }
 
 const uint8_t *wal_main_data(const struct wal_record *record)

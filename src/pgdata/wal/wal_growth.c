@@ -13,9 +13,11 @@
 #include <string.h>
 #include <sys/param.h>
 
-enum { PAGE_LEN = 8192, /* PostgreSQL's defaults */
-       SEGMENT_PAGES = 131072,
-       WHOLE_DATABASE = 0 /* as a node: the sum of its relations, also of removed ones */ };
+enum {
+    PAGE_LEN = 8192, /* PostgreSQL's defaults */
+    SEGMENT_PAGES = 131072,
+    WHOLE_DATABASE = 0 /* as a node: the sum of its relations, also of removed ones */
+};
 
 struct relation {
     uint32_t database, node; /* the key */
@@ -147,8 +149,8 @@ static bool ends_transaction(const struct wal_record *record)
 {
     unsigned kind = record->info & XACT_MASK;
 
-    return record->rmgr == RM_XACT && (kind == XACT_COMMIT || kind == XACT_COMMIT_PREPARED || kind == XACT_ABORT ||
-                                       kind == XACT_ABORT_PREPARED);
+    return record->rmgr == RM_XACT &&
+           (kind == XACT_COMMIT || kind == XACT_COMMIT_PREPARED || kind == XACT_ABORT || kind == XACT_ABORT_PREPARED);
 }
 
 void wal_growth_read(struct wal_growth *g, const struct wal_record *record)

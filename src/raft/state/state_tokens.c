@@ -102,8 +102,9 @@ static bool place_allowed(const struct state *state, const struct token_use *use
     } else if (use->replaces[0] != 0 && old == NULL) {
         snprintf(why_not, REASON_LEN, "there is no member %s to replace", use->replaces);
     } else if (namesake != NULL && namesake != old) {
-        snprintf(why_not, REASON_LEN, "the name %s belongs to the member at %.60s: choose another with --name, "
-                                      "or use --replace if that host is lost",
+        snprintf(why_not, REASON_LEN,
+                 "the name %s belongs to the member at %.60s: choose another with --name, "
+                 "or use --replace if that host is lost",
                  use->name, namesake->raft_addr);
     } else if (neighbour != NULL && neighbour != old) {
         snprintf(why_not, REASON_LEN, "the address %.60s belongs to the member %s: use --replace if that host is lost",

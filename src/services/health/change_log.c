@@ -18,8 +18,7 @@
 
 #define FILE_NAME "changes.json"
 
-enum { CHANGES_MAX = 50,
-       TEXT_MAX = 1 << 18 };
+enum { CHANGES_MAX = 50, TEXT_MAX = 1 << 18 };
 
 void change_log_open(struct change_log *c)
 {

@@ -14,9 +14,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-enum { TICK_MS = 200,
-       RETRY_MS = 60000,
-       REFRESH_US = 10000000 }; /* also without a change, in case memory was short */
+enum { TICK_MS = 200, RETRY_MS = 60000, REFRESH_US = 10000000 }; /* also without a change, in case memory was short */
 
 struct saving {
     struct job job;
@@ -102,8 +100,8 @@ static bool sources_changed(struct damage_store *s, uint64_t wall_us)
     const struct member_status *self = agent_self(s->agent);
     const char *texts[] = {self->job, self->trials, agent_facts(s->agent)->checksum_failure,
                            agent_facts(s->agent)->read_error};
-    const uint64_t numbers[] = {wall_us / REFRESH_US, s->backup, clone_with_errors(s->agent), self->state,
-                                is_replacing(s), (uint64_t)self->server_version};
+    const uint64_t numbers[] = {wall_us / REFRESH_US, s->backup,       clone_with_errors(s->agent),
+                                self->state,          is_replacing(s), (uint64_t)self->server_version};
     uint32_t before = s->sources;
 
     s->sources = crc32c(0, numbers, sizeof(numbers));

@@ -13,16 +13,16 @@
 #include <sys/stat.h>
 #include <sys/statvfs.h>
 
-enum { EVERY_MS = 2000, /* a primary must notice a full disk before its last WAL segments are used up */
-       ROUNDS_PER_CPU_SAMPLE = 3,
-       STACK_BYTES = 256 << 10,
-       CGROUP_LEVELS = 12,
-       SOON_MS = 250,
-       INODES_MIN = 100,
-       PERIODS_MIN = 10 };
-enum phase { HOST_IDLE,
-             HOST_MEASURING,
-             HOST_MEASURED };
+enum {
+    EVERY_MS = 2000, /* a primary must notice a full disk before its last WAL segments are used up */
+    ROUNDS_PER_CPU_SAMPLE = 3,
+    STACK_BYTES = 256 << 10,
+    CGROUP_LEVELS = 12,
+    SOON_MS = 250,
+    INODES_MIN = 100,
+    PERIODS_MIN = 10
+};
+enum phase { HOST_IDLE, HOST_MEASURING, HOST_MEASURED };
 
 /* Static, because a thread that hangs outlives the node. During HOST_MEASURING the rest belongs to the thread. */
 static struct {

@@ -17,9 +17,11 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { TICK_MS = 500,
-       EVERY_MS = 300000, /* each library costs a process */
-       SCAN_EVERY_MS = 10000 };
+enum {
+    TICK_MS = 500,
+    EVERY_MS = 300000, /* each library costs a process */
+    SCAN_EVERY_MS = 10000
+};
 
 struct inspection {
     struct job job;

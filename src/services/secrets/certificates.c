@@ -80,8 +80,8 @@ static bool publish(struct certificates *c, struct local_status *status)
     return changed;
 }
 
-bool certificates_run(struct certificates *c, const struct config *config, const struct pg_tls *server,
-                      uint64_t now_ms, struct local_status *status)
+bool certificates_run(struct certificates *c, const struct config *config, const struct pg_tls *server, uint64_t now_ms,
+                      struct local_status *status)
 {
     bool server_reloaded = server != NULL && server->loaded_us != c->server_loaded_us;
 

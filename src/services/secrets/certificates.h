@@ -25,7 +25,7 @@ struct certificates {
 };
 
 /* Call in every turn of the loop; server is NULL on a witness. True if status->expiry has changed. */
-bool certificates_run(struct certificates *c, const struct config *config, const struct pg_tls *server,
-                      uint64_t now_ms, struct local_status *status);
+bool certificates_run(struct certificates *c, const struct config *config, const struct pg_tls *server, uint64_t now_ms,
+                      struct local_status *status);
 
 #endif

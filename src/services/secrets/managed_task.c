@@ -19,8 +19,10 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { NAMES_MAX = 4 + CERTIFICATE_NAMES_MAX, /* the member's addresses, and the names of the configured certificate */
-       COMMON_NAMES = 4 };
+enum {
+    NAMES_MAX = 4 + CERTIFICATE_NAMES_MAX, /* the member's addresses, and the names of the configured certificate */
+    COMMON_NAMES = 4
+};
 
 static void set_text(struct managed_task *m, json_t *managed, const char *key, const char *text)
 {
@@ -494,8 +496,8 @@ void managed_task_run(struct managed_task *m)
 
 void managed_task_close(struct managed_task *m)
 {
-    json_t *owned[] = {m->document, m->written, m->loaded, m->stages, m->obsolete, m->names, m->delivery, m->authority,
-                       m->installed, m->pem};
+    json_t *owned[] = {m->document, m->written,  m->loaded,    m->stages,    m->obsolete,
+                       m->names,    m->delivery, m->authority, m->installed, m->pem};
 
     for (size_t i = 0; i < sizeof(owned) / sizeof(owned[0]); i++)
         json_decref(owned[i]);

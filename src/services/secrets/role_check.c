@@ -19,11 +19,7 @@
 #include <string.h>
 
 enum { TIMEOUT_MS = 5000 };
-enum login { LOGIN_QUERY,
-             LOGIN_SUPERUSER,
-             LOGIN_REPLICATION,
-             LOGIN_AT_LEADER,
-             LOGINS };
+enum login { LOGIN_QUERY, LOGIN_SUPERUSER, LOGIN_REPLICATION, LOGIN_AT_LEADER, LOGINS };
 
 /* The statements hold verifiers, never a password; they stay out of the log all the same. */
 #define OPTIONS                                                                         \
@@ -68,17 +64,18 @@ static void append_role(const struct role_check *check, bool superuser, struct b
     (void)plain(test, rotation_other_role(role_name(check, superuser), superuser, role));
     if (stage_in(check->stages, PART_DATABASE) == STAGE_ACCEPT) {
         buf_printf(change, "IF NOT " EXISTS "'%s') THEN CREATE ROLE \"%s\"; END IF; ", role, role);
-        buf_printf(change, "ALTER ROLE \"%s\" LOGIN %s PASSWORD '%s'; ", role,
-                   superuser ? "SUPERUSER" : "REPLICATION", verifier);
+        buf_printf(change, "ALTER ROLE \"%s\" LOGIN %s PASSWORD '%s'; ", role, superuser ? "SUPERUSER" : "REPLICATION",
+                   verifier);
         buf_printf(test, " AND CASE WHEN " EXISTS "'%s' AND rolpassword = '%s')", role, verifier);
     } else {
         buf_printf(change, "IF " EXISTS "'%s') THEN ALTER ROLE \"%s\" NOLOGIN PASSWORD NULL; END IF; ", role, role);
         buf_printf(test, " AND CASE WHEN NOT " EXISTS "'%s' AND rolcanlogin)", role);
     }
-    buf_printf(test, " THEN (SELECT count(*) FILTER (WHERE NOT commits) = 0"
-                     " FROM (SELECT " CLIENTS_COMMIT_WAITS " AS commits, pg_terminate_backend(pid)"
-                     "  FROM pg_stat_activity WHERE usename = '%s'"
-                     "  AND backend_type IN ('client backend', 'walsender')) AS ended) END",
+    buf_printf(test,
+               " THEN (SELECT count(*) FILTER (WHERE NOT commits) = 0"
+               " FROM (SELECT " CLIENTS_COMMIT_WAITS " AS commits, pg_terminate_backend(pid)"
+               "  FROM pg_stat_activity WHERE usename = '%s'"
+               "  AND backend_type IN ('client backend', 'walsender')) AS ended) END",
                role);
 }
 
@@ -101,9 +98,10 @@ static void append_query(const struct role_check *check, struct buf *out)
         const char *verifier = plain(out, secret_of(check, PART_POSTGRES, "verifier"));
 
         buf_printf(out, "IF " EXISTS "'postgres') THEN ALTER ROLE postgres PASSWORD '%s'; END IF; ", verifier);
-        buf_printf(&test, " AND CASE WHEN NOT " EXISTS "'postgres' AND rolpassword IS DISTINCT FROM '%s') THEN"
-                          " (SELECT count(pg_terminate_backend(pid)) >= 0 FROM pg_stat_activity"
-                          " WHERE usename = 'postgres' AND client_addr IS NOT NULL) END",
+        buf_printf(&test,
+                   " AND CASE WHEN NOT " EXISTS "'postgres' AND rolpassword IS DISTINCT FROM '%s') THEN"
+                   " (SELECT count(pg_terminate_backend(pid)) >= 0 FROM pg_stat_activity"
+                   " WHERE usename = 'postgres' AND client_addr IS NOT NULL) END",
                    verifier);
     }
     buf_printf(out, "END IF; END $do$; COMMIT; %s", buf_cstr(&test));

@@ -11,8 +11,7 @@
 #include "pgquorum/base/secrets.h"
 
 /* The first byte of a message for dcs_confide(); above those of enum relay_type. On the wire: never renumber. */
-enum confided { CONFIDED_SECRET = 64,
-                CONFIDED_CERTIFICATE = 65 };
+enum confided { CONFIDED_SECRET = 64, CONFIDED_CERTIFICATE = 65 };
 
 struct secret_store {
     struct work work; /* must be the first field */

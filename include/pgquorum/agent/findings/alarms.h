@@ -15,10 +15,7 @@ enum { ALARM_FORGOTTEN_MS = 30000 }; /* after the finding was last seen */
 enum { ALARM_SOON_MS = 30000 };
 enum { ALARM_WRONG_S = 15 }; /* how long a finding is `wrong` before its alarm */
 
-enum alarm_change { ALARM_SAME,
-                    ALARM_BEGAN,
-                    ALARM_RAISED,
-                    ALARM_ENDED };
+enum alarm_change { ALARM_SAME, ALARM_BEGAN, ALARM_RAISED, ALARM_ENDED };
 
 struct alarm {
     char code[NAME_LEN], member[NAME_LEN], subject[FINDING_SUBJECT_LEN];

@@ -42,9 +42,7 @@ struct foreign_senders_input {
 };
 
 /* What the member's status says about a sender of its name. */
-enum sender_claim { CLAIM_UNKNOWN,
-                    CLAIM_OWN,
-                    CLAIM_DENIED };
+enum sender_claim { CLAIM_UNKNOWN, CLAIM_OWN, CLAIM_DENIED };
 
 struct watched_sender {
     int pid;

@@ -15,11 +15,7 @@
 #include "pgquorum/agent/findings/alarms.h"
 #include "pgquorum/base/secrets.h"
 
-enum channel_kind { CHANNEL_URL,
-                    CHANNEL_MAIL,
-                    CHANNEL_COMMAND,
-                    CHANNEL_HEARTBEAT,
-                    CHANNELS };
+enum channel_kind { CHANNEL_URL, CHANNEL_MAIL, CHANNEL_COMMAND, CHANNEL_HEARTBEAT, CHANNELS };
 /* The keys of the dynamic configuration's section `notify`. Each value is the ID of a secret of the same name. */
 static const char *const channel_names[CHANNELS] = {"url", "mail", "command", "heartbeat"};
 enum channel_kind channel_named(const char *name); /* CHANNELS if there is none */

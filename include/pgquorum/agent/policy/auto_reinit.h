@@ -12,9 +12,7 @@
  *
  * Outside NONE the standby tries to stream from each other standby once. A member that needs a base backup asks in its
  * status, and the primary grants one request at a time. Other repairs take the same turns (repair_wait.h). */
-enum wal_lack { LACK_NONE,
-                LACK_MISSING,
-                LACK_CONFIRMED };
+enum wal_lack { LACK_NONE, LACK_MISSING, LACK_CONFIRMED };
 
 struct auto_reinit {
     enum wal_lack lack;

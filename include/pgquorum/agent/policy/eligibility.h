@@ -79,14 +79,12 @@ enum obstacle {
 
 /* The first obstacle that keeps the candidate from leading for this purpose, or OBSTACLE_NONE. The
  * candidate is one of v->peers or the result of candidate_self(). */
-enum obstacle eligibility(const struct ha_view *v, const struct ha_peer *candidate,
-                          enum lead_purpose purpose);
+enum obstacle eligibility(const struct ha_view *v, const struct ha_peer *candidate, enum lead_purpose purpose);
 /* Whether eligibility() finds no obstacle. */
-bool eligible_for(const struct ha_view *v, const struct ha_peer *candidate,
-                  enum lead_purpose purpose);
+bool eligible_for(const struct ha_view *v, const struct ha_peer *candidate, enum lead_purpose purpose);
 /* Like eligibility(), and describes the obstacle as a clause: "it is ...", or "" for none. */
-enum obstacle eligibility_describe(const struct ha_view *v, const struct ha_peer *candidate,
-                                   enum lead_purpose purpose, char ret_text[REASON_LEN]);
+enum obstacle eligibility_describe(const struct ha_view *v, const struct ha_peer *candidate, enum lead_purpose purpose,
+                                   char ret_text[REASON_LEN]);
 /* The obstacle's stable identifier in the API. Not for OBSTACLE_NONE. */
 const char *obstacle_code(enum obstacle obstacle);
 /* Whether the candidate's only obstacle is an unverified copy of a logical slot, which slots_strict allows it to

@@ -37,9 +37,11 @@ struct procedure_member {
     uint64_t silent_ms;
 };
 
-enum stop_verdict { STOP_NOT_NOW,
-                    STOP_NEVER_SAFE, /* all is at rest, but this cluster cannot spare every member */
-                    STOP_SAFE };
+enum stop_verdict {
+    STOP_NOT_NOW,
+    STOP_NEVER_SAFE, /* all is at rest, but this cluster cannot spare every member */
+    STOP_SAFE
+};
 
 struct procedure_view {
     uint64_t now_ms;
@@ -71,12 +73,7 @@ struct procedure_clock {
     uint64_t restarting_ms, hopeful_ms; /* when the awaited member was last restarting; last not failing */
 };
 
-enum procedure_task { TASK_NONE,
-                      TASK_RESTART,
-                      TASK_SWITCHOVER,
-                      TASK_OWN_RESTART,
-                      TASK_RESTART_AGENT,
-                      TASK_RECREATE };
+enum procedure_task { TASK_NONE, TASK_RESTART, TASK_SWITCHOVER, TASK_OWN_RESTART, TASK_RESTART_AGENT, TASK_RECREATE };
 
 struct job_request {             /* see jobs.h */
     uint64_t procedure, version; /* version 0: none */

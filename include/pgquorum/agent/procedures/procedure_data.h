@@ -14,16 +14,18 @@ enum step_id {
     UNKNOWN_STEP /* of a later release */
 };
 
-enum procedure_request { NO_REQUEST,
-                         CANCEL_REQUEST,
-                         CONFIRM_REQUEST,
-                         INSPECT_REQUEST,
-                         SWITCH_REQUEST,
-                         UNDO_REQUEST,
-                         FINISH_REQUEST,
-                         ROLLBACK_REQUEST,
-                         REDO_REQUEST,
-                         UNKNOWN_REQUEST };
+enum procedure_request {
+    NO_REQUEST,
+    CANCEL_REQUEST,
+    CONFIRM_REQUEST,
+    INSPECT_REQUEST,
+    SWITCH_REQUEST,
+    UNDO_REQUEST,
+    FINISH_REQUEST,
+    ROLLBACK_REQUEST,
+    REDO_REQUEST,
+    UNKNOWN_REQUEST
+};
 
 enum step_id procedure_at(const struct state_procedure *p);
 const char *step_name(enum step_id step);

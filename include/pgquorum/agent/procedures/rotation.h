@@ -28,19 +28,11 @@
 
 #define ROTATION_FINISH "finish"
 
-enum rotation_part { PART_RAFT,
-                     PART_API,
-                     PART_DATABASE,
-                     PART_POSTGRES,
-                     PART_AUTHORITY,
-                     ROTATION_PARTS };
+enum rotation_part { PART_RAFT, PART_API, PART_DATABASE, PART_POSTGRES, PART_AUTHORITY, ROTATION_PARTS };
 static const char *const rotation_parts[ROTATION_PARTS] = {"raft", "api", "database", "postgres", "authority"};
 
 /* These numbers are stored in files and sent in statuses, so they must never change. */
-enum rotation_stage { STAGE_NONE,
-                      STAGE_ACCEPT,
-                      STAGE_USE,
-                      STAGE_DROP };
+enum rotation_stage { STAGE_NONE, STAGE_ACCEPT, STAGE_USE, STAGE_DROP };
 
 /* A witness gets the secrets of only these parts. It takes its authorities from the leader. */
 static inline bool rotation_for_witness(enum rotation_part part)

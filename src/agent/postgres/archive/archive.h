@@ -12,10 +12,7 @@
 struct pg;
 
 enum { ARCHIVE_COMMAND_MS = 300000 };
-enum archive_mode { ARCHIVE_UNKNOWN,
-                    ARCHIVE_OFF,
-                    ARCHIVE_ON,
-                    ARCHIVE_ALWAYS };
+enum archive_mode { ARCHIVE_UNKNOWN, ARCHIVE_OFF, ARCHIVE_ON, ARCHIVE_ALWAYS };
 struct archive {
     enum archive_mode mode;
     char *command;                 /* archive_command, NULL not known yet */

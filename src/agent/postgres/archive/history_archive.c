@@ -31,9 +31,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { RETRY_MS = 2000,
-       RETRY_MAX_MS = 3600 * 1000,
-       SHELL_FAILURE = 126 };
+enum { RETRY_MS = 2000, RETRY_MAX_MS = 3600 * 1000, SHELL_FAILURE = 126 };
 
 #define FETCHED "pgquorum.fetched" /* in pg_wal */
 

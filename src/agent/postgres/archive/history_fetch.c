@@ -25,15 +25,17 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { BACKGROUND_MS = 60000,
-       SEARCH_EVERY_LOOPS = 30, /* object storage charges per request */
-       LOOK_UP_EVERY_MS = 2000,
-       LOOK_UP_VALID_MS = 4000, /* from its beginning */
-       LOOK_UP_POLL_MS = 2,
-       INSTALL_RETRY_MS = 200,
-       INSTALL_RETRY_MAX_MS = 3200,
-       COMMAND_LEN = 1 << 16,
-       TEMPORARY_LEN = 64 };
+enum {
+    BACKGROUND_MS = 60000,
+    SEARCH_EVERY_LOOPS = 30, /* object storage charges per request */
+    LOOK_UP_EVERY_MS = 2000,
+    LOOK_UP_VALID_MS = 4000, /* from its beginning */
+    LOOK_UP_POLL_MS = 2,
+    INSTALL_RETRY_MS = 200,
+    INSTALL_RETRY_MAX_MS = 3200,
+    COMMAND_LEN = 1 << 16,
+    TEMPORARY_LEN = 64
+};
 
 /* ---- the command ---- */
 

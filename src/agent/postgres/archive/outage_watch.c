@@ -54,8 +54,8 @@ void outage_probe_run(struct outage_probe *probe, const struct backlog_node *nod
 
     if (statvfs(path_join(wal, node->data_dir, "pg_wal"), &fs) != 0)
         return;
-    probe->wal_disk = (struct volume){.size = (uint64_t)fs.f_blocks * fs.f_frsize,
-                                      .free = (uint64_t)fs.f_bavail * fs.f_frsize};
+    probe->wal_disk =
+        (struct volume){.size = (uint64_t)fs.f_blocks * fs.f_frsize, .free = (uint64_t)fs.f_bavail * fs.f_frsize};
     memcpy(probe->retention.next, scan->segment, sizeof(probe->retention.next));
     if (probe->retention.rewinds || outage_measures(&probe->state, &probe->wal_disk))
         backlog_measure(node, &probe->retention, &probe->room);
@@ -127,8 +127,9 @@ static void borrow(struct pg *pg, const struct outage_view *v)
     if (loan != 0 && pg->facts.reserve_loan == 0) {
         if (pushes)
             return;
-        log_warning(pg->cfg.log, "the disk is full, but %s will remove %" PRIu64 " MB of WAL: "
-                                 "lending PostgreSQL the room for it from the disk's reserve",
+        log_warning(pg->cfg.log,
+                    "the disk is full, but %s will remove %" PRIu64 " MB of WAL: "
+                    "lending PostgreSQL the room for it from the disk's reserve",
                     v->rewind_waits ? "pg_rewind" : "the next checkpoint", v->removable_bytes >> 20);
         pg->outage.lent_ms = pg_now_ms(pg);
     }

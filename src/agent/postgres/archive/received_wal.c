@@ -60,8 +60,9 @@ void received_wal_check(struct pg *pg)
     } else if (pg->facts.disk_low) {
         received_wal_give_way(pg);
     } else if (overdue) {
-        log_warning(pg->cfg.log, "no longer keeping the WAL from before the promotion, after %d minutes; the archive "
-                                 "may lack some of it",
+        log_warning(pg->cfg.log,
+                    "no longer keeping the WAL from before the promotion, after %d minutes; the archive "
+                    "may lack some of it",
                     HOLD_MS / 60000);
         received_wal_release(pg);
     }

@@ -72,12 +72,14 @@ static void compared(struct pg *pg, struct job *job)
         refused_segment_reset(pg);
         refused->copy_suffices(pg, refused->name);
     } else if (verdict == COPY_LACKS_RECORDS) {
-        log_warning(pg->cfg.log, "%s stays unarchived: the archive has another file of that name, which lacks some of "
-                                 "its records; `pgquorum doctor` says what to do",
+        log_warning(pg->cfg.log,
+                    "%s stays unarchived: the archive has another file of that name, which lacks some of "
+                    "its records; `pgquorum doctor` says what to do",
                     refused->name);
     } else if (verdict == COPY_IDENTICAL) {
-        log_warning(pg->cfg.log, "%s stays unarchived, although restore_command finds an identical file: check that "
-                                 "the archive command accepts such a file, and reaches all of its destinations",
+        log_warning(pg->cfg.log,
+                    "%s stays unarchived, although restore_command finds an identical file: check that "
+                    "the archive command accepts such a file, and reaches all of its destinations",
                     refused->name);
     }
 }

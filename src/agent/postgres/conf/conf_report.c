@@ -27,7 +27,8 @@ static void override(json_t *overridden, const char *name, const char *by)
 
 static json_t *overridden_settings(const struct pg *pg, bool sync_mode)
 {
-    static const char *const managed[] = {"listen_addresses", "port", "cluster_name", "primary_conninfo",
+    static const char *const managed[] = {"listen_addresses",  "port",
+                                          "cluster_name",      "primary_conninfo",
                                           "primary_slot_name", "recovery_target_timeline"};
     json_t *local = pg->config->postgresql.settings, *overridden = json_object();
 
@@ -170,9 +171,9 @@ int conf_report_check(struct pg *pg, const struct dynconf *candidate, void (*cb)
     }
     add_access(&check, pg, candidate->postgresql);
     check.judge = conf_judge_new(pg, &in, ".candidate");
-    check.report = json_pack("{s:{}, s:o, s:O}", "refused", "overridden",
-                             overridden_settings(pg, candidate->sync_mode != SYNC_OFF), "contexts",
-                             pg->in_effect.contexts);
+    check.report =
+        json_pack("{s:{}, s:o, s:O}", "refused", "overridden",
+                  overridden_settings(pg, candidate->sync_mode != SYNC_OFF), "contexts", pg->in_effect.contexts);
     if (check.judge == NULL || check.report == NULL)
         check_close(&check.job);
     else

@@ -74,8 +74,7 @@ static void session_params(const struct pg *pg, const struct pg_upstream *server
         sql_param(params, "sslnegotiation", role->sslnegotiation);
 }
 
-void settings_local_params(struct pg *pg, struct sql_params *params, const char *application_name,
-                           const char *options)
+void settings_local_params(struct pg *pg, struct sql_params *params, const char *application_name, const char *options)
 {
     if (pg->local_host[0] != '\0')
         sql_param(params, "host", pg->local_host);
@@ -99,8 +98,7 @@ void settings_local_replication_params(struct pg *pg, struct sql_params *params)
 static const char *upstream_ports(const struct pg_upstream *up, char number[PORT_LEN])
 {
     snprintf(number, PORT_LEN, "%d", up->port);
-    return up->ports[0] != '\0' ? up->ports : up->port != 0 ? number
-                                                            : "";
+    return up->ports[0] != '\0' ? up->ports : up->port != 0 ? number : "";
 }
 
 bool settings_upstream_params(struct pg *pg, const struct config_role *role, unsigned n, struct sql_params *params)
@@ -236,8 +234,8 @@ static void put_receiver_name(const struct pg *pg, const struct pg_upstream *up,
 
 /* With `for_receiver` the string is the WAL receiver's primary_conninfo, and names this member in its
  * application_name. Otherwise it is for a program such as pg_basebackup. */
-void settings_conninfo(struct pg *pg, const struct config_role *role, const struct pg_upstream *up,
-                       bool for_receiver, struct buf *out)
+void settings_conninfo(struct pg *pg, const struct config_role *role, const struct pg_upstream *up, bool for_receiver,
+                       struct buf *out)
 {
     char number[PORT_LEN];
     const char *ports = upstream_ports(up, number);
@@ -284,8 +282,7 @@ void settings_local_conninfo(struct pg *pg, struct buf *out)
     put_method(pg, role, NULL, out);
 }
 
-static void pgpass_line(struct buf *out, const char *host, const char *port,
-                        const struct config_role *role)
+static void pgpass_line(struct buf *out, const char *host, const char *port, const struct config_role *role)
 {
     if (role->password == NULL)
         return;

@@ -10,8 +10,8 @@
 #define TRIAL_APPLICATION "pgquorum trial" /* application_name of a member's regular self-tests (trials.def) */
 
 /* Writes the connection string with which `role` (replication or rewind) logs in to the upstream. */
-void settings_conninfo(struct pg *pg, const struct config_role *role, const struct pg_upstream *up,
-                       bool for_receiver, struct buf *out);
+void settings_conninfo(struct pg *pg, const struct config_role *role, const struct pg_upstream *up, bool for_receiver,
+                       struct buf *out);
 /* The string for pg_basebackup or pg_rewind. It leads to the upstream that the agent has named for the running
  * operation (pg->op.order), and fixes the session's settings (session.h). */
 void settings_program_conninfo(struct pg *pg, const struct config_role *role, enum session_kind kind, struct buf *out);
@@ -20,8 +20,7 @@ void settings_program_conninfo(struct pg *pg, const struct config_role *role, en
 const char *const *settings_service(struct pg *pg);
 const struct config_role *settings_rewind_role(const struct pg *pg);
 /* A superuser connection to the local server. `options` override the pinned settings (session.h); NULL none. */
-void settings_local_params(struct pg *pg, struct sql_params *params, const char *application_name,
-                           const char *options);
+void settings_local_params(struct pg *pg, struct sql_params *params, const char *application_name, const char *options);
 /* A replication connection to the local server. */
 void settings_local_replication_params(struct pg *pg, struct sql_params *params);
 /* The parameters for host number `n` of the running operation's upstream, which may have several hosts. False if there

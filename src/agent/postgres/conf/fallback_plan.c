@@ -13,10 +13,8 @@
 static const struct {
     const char *name, *values[3];
 } ordered[] = {
-    {"archive_mode", {"off", "on", "always"}},
-    {"wal_level", {"minimal", "replica", "logical"}},
-    {"wal_log_hints", {"off", "on"}},
-    {"track_commit_timestamp", {"off", "on"}},
+    {"archive_mode", {"off", "on", "always"}}, {"wal_level", {"minimal", "replica", "logical"}},
+    {"wal_log_hints", {"off", "on"}},          {"track_commit_timestamp", {"off", "on"}},
     {"data_sync_retry", {"on", "off"}},
 };
 
@@ -36,8 +34,8 @@ static size_t strength(const char *name, const char *value)
 
 bool fallback_may_restore(const char *name)
 {
-    static const char *const fixed[] = {
-        "listen_addresses", "port", "cluster_name", "hot_standby", "config_file", "data_directory", NULL};
+    static const char *const fixed[] = {"listen_addresses", "port", "cluster_name", "hot_standby", "config_file",
+                                        "data_directory",   NULL};
 
     return !text_listed(fixed, name) && !pgconf_is_recovery(name);
 }
@@ -51,10 +49,9 @@ static bool same_value(const json_t *recorded, const char *wanted)
     int64_t a, b;
     bool on, other_on;
 
-    return text != NULL &&
-           (strcmp(text, wanted) == 0 ||
-            (value_parse_int(recorded, NULL, &a) && value_parse_int(other, NULL, &b) && a == b) ||
-            (value_parse_bool(recorded, &on) && value_parse_bool(other, &other_on) && on == other_on));
+    return text != NULL && (strcmp(text, wanted) == 0 ||
+                            (value_parse_int(recorded, NULL, &a) && value_parse_int(other, NULL, &b) && a == b) ||
+                            (value_parse_bool(recorded, &on) && value_parse_bool(other, &other_on) && on == other_on));
 }
 
 bool fallback_differs(const json_t *recorded, const char *wanted)

@@ -113,8 +113,9 @@ void own_files_written(struct pg *pg, const struct files *files)
     overwritten->last_ms = now_ms;
     snprintf(overwritten->files, sizeof(overwritten->files), "%s", files->foreign);
     if (!overwritten->remains && log_changed(&own->said, now_ms, LOG_EVERY_MS, files->foreign)) {
-        log_warning(pg->cfg.log, "something else has overwritten %s: pgquorum has put its own text back, and keeps the "
-                                 "other in %s/" FOREIGN_PREFIX "*",
+        log_warning(pg->cfg.log,
+                    "something else has overwritten %s: pgquorum has put its own text back, and keeps the "
+                    "other in %s/" FOREIGN_PREFIX "*",
                     files->foreign, files->foreign_dir);
     }
     pg_changed(pg);

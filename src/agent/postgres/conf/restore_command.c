@@ -26,9 +26,11 @@
 #include <strings.h>
 #include <unistd.h>
 
-enum { COMMAND_LEN = 1 << 16,
-       REWIND_SETTING_LEN = 1022, /* pg_rewind silently cuts the setting there */
-       EXPANDED_LEN_12 = 1023 };  /* PostgreSQL 12 cuts the expanded command there */
+enum {
+    COMMAND_LEN = 1 << 16,
+    REWIND_SETTING_LEN = 1022, /* pg_rewind silently cuts the setting there */
+    EXPANDED_LEN_12 = 1023
+}; /* PostgreSQL 12 cuts the expanded command there */
 
 #define COMMAND_FILE "pgquorum.restore_command" /* in the data directory, so that backups have it */
 

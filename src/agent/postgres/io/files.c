@@ -42,9 +42,8 @@ int files_write(struct files *files, const struct file_action *a, bool sync)
     size_t len;
     text_auto *old = file_read(a->path, &len);
     struct stat st;
-    bool same =
-        old != NULL && strlen(a->text) == len && memcmp(old, a->text, len) == 0 &&
-        (a->mode == 0 || (stat(a->path, &st) == 0 && (st.st_mode & 0777) == final_mode(a->path, a->mode)));
+    bool same = old != NULL && strlen(a->text) == len && memcmp(old, a->text, len) == 0 &&
+                (a->mode == 0 || (stat(a->path, &st) == 0 && (st.st_mode & 0777) == final_mode(a->path, a->mode)));
 
     return same ? 0 : replace(files, a->path, a->text, a->mode, sync);
 }
@@ -326,8 +325,8 @@ struct files *files_new(void)
     return files;
 }
 
-void files_add(struct files *files, enum file_kind kind, const char *path, const char *other,
-               const char *text, int mode, bool optional)
+void files_add(struct files *files, enum file_kind kind, const char *path, const char *other, const char *text,
+               int mode, bool optional)
 {
     struct file_action *a;
 
@@ -342,8 +341,7 @@ void files_add(struct files *files, enum file_kind kind, const char *path, const
     a->other = other != NULL ? strdup(other) : NULL;
     a->text = text != NULL ? strdup(text) : NULL;
     files->n++;
-    if (a->path == NULL || (other != NULL && a->other == NULL) ||
-        (text != NULL && a->text == NULL)) {
+    if (a->path == NULL || (other != NULL && a->other == NULL) || (text != NULL && a->text == NULL)) {
         files->failed = true;
         files->job.err = ERR_NOMEM;
     }

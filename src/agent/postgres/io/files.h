@@ -64,8 +64,8 @@ struct files {
 /* NULL when out of memory. Whatever adds to a list accepts that, and op_files() reports it. */
 struct files *files_new(void);
 /* Texts are copied. */
-void files_add(struct files *files, enum file_kind kind, const char *path, const char *other,
-               const char *text, int mode, bool optional);
+void files_add(struct files *files, enum file_kind kind, const char *path, const char *other, const char *text,
+               int mode, bool optional);
 void files_add_call(struct files *files, file_call call, const char *path, const char *other, const char *text);
 /* An action on the file `name` of the data directory. */
 void files_add_in(struct files *files, const struct pg *pg, enum file_kind kind, const char *name);

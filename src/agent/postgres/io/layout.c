@@ -30,8 +30,9 @@ static void unregister(struct layout *layout, unsigned major)
         snprintf(aside, sizeof(aside), "%s" UNREGISTERED, path);
         error = rename(path, aside) == 0 ? sync_parent(path) : errno;
         if (error != 0) {
-            errmsg_set(layout->errmsg, "cannot rename %s: %s; remove it before you purge that version's package, which "
-                                       "would delete the upgraded data",
+            errmsg_set(layout->errmsg,
+                       "cannot rename %s: %s; remove it before you purge that version's package, which "
+                       "would delete the upgraded data",
                        path, strerror(error));
         }
     }

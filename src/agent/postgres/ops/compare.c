@@ -27,17 +27,9 @@
 #include <string.h>
 #include <sys/param.h>
 
-enum { QUERY_MS = 5000,
-       CONNECT_MS = 5000,
-       CONNECT_ONE_OF_SEVERAL_MS = 2000 };
-enum login { LOGIN_REPLICATION,
-             LOGIN_REWIND,
-             LOGIN_SUPERUSER };
-enum { COL_RECOVERY,
-       COL_TIMELINE,
-       COL_HISTORY,
-       COL_CHECKPOINT,
-       COL_NR };
+enum { QUERY_MS = 5000, CONNECT_MS = 5000, CONNECT_ONE_OF_SEVERAL_MS = 2000 };
+enum login { LOGIN_REPLICATION, LOGIN_REWIND, LOGIN_SUPERUSER };
+enum { COL_RECOVERY, COL_TIMELINE, COL_HISTORY, COL_CHECKPOINT, COL_NR };
 
 /* The rewind role may execute pg_read_binary_file. */
 static const char history_query[] =
@@ -174,9 +166,8 @@ static void own_wal_read(struct pg *pg, int err)
 static void look_for_unreplicated_run(struct pg *pg)
 {
     const struct pg_result *result = &pg->op.result;
-    struct wal_scan_request request = {.timeline = result->own_timeline,
-                                       .start = wal_scan_start(pg, result->fork_lsn, 1),
-                                       .lsn = result->fork_lsn};
+    struct wal_scan_request request = {
+        .timeline = result->own_timeline, .start = wal_scan_start(pg, result->fork_lsn, 1), .lsn = result->fork_lsn};
 
     seq_wal_scan(pg, request, &self(pg)->own_wal, own_wal_read);
 }

@@ -36,10 +36,7 @@ enum { ANSWER_MS = 3000 };
     "  WHERE backend_type = 'client backend' AND application_name NOT LIKE '" MODULE_OWN_SESSION "%'"         \
     "  AND (state IN ('active', 'idle in transaction', 'fastpath function call') OR backend_xid IS NOT NULL)" \
     " ) AS open"
-enum { COL_OPEN,
-       COL_WAITING,
-       COL_CONFIRMED,
-       COL_ENDED };
+enum { COL_OPEN, COL_WAITING, COL_CONFIRMED, COL_ENDED };
 
 /* A CALL that commits in steps nearly always waits for a standby. The module lets each such commit finish first. */
 static const char *const queries[] = {

@@ -15,8 +15,7 @@
 #include <string.h>
 
 /* The postmaster ignores a reload once it shuts down, so it gets a moment to pass the signal on. */
-enum { WRITE_MS = 40,
-       RELOAD_MS = 10 };
+enum { WRITE_MS = 40, RELOAD_MS = 10 };
 
 const char *keep_wal_setting(const struct pg *pg)
 {

@@ -90,8 +90,8 @@ void seq_layout(struct pg *pg, unsigned major, op_next after)
 void seq_parameter(struct pg *pg, const char *name, op_next after)
 {
     char program[PG_PATH_LEN], conf[PG_PATH_LEN + 32];
-    const char *argv[] = {pg_bin(pg, "postgres", program), "-D", pg->data_dir, settings_config_option(pg, conf), "-C",
-                          name, NULL};
+    const char *argv[] = {
+        pg_bin(pg, "postgres", program), "-D", pg->data_dir, settings_config_option(pg, conf), "-C", name, NULL};
     struct child_options options = {.argv = argv, .timeout_ms = 20000};
 
     op_child(pg, &options, after);

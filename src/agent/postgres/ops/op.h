@@ -22,8 +22,7 @@ typedef void (*op_next)(struct pg *pg, int err);
 /* An entry of a list for op_steps(). It calls `next` once, now or later, unless it ends the list in another way. */
 typedef void (*op_step)(struct pg *pg, op_next next);
 
-enum { OP_DEPTH_MAX = 6,
-       OP_STATE_MAX = 8192 };
+enum { OP_DEPTH_MAX = 6, OP_STATE_MAX = 8192 };
 
 struct sequence {
     void (*close)(void *state); /* frees what the state owns; may be NULL */
@@ -123,7 +122,7 @@ void op_until(struct pg *pg, int (*until)(struct pg *pg), uint64_t poll_ms, op_n
 void op_check_until(struct pg *pg); /* from the kick, when facts changed */
 /* Runs the command of a setting such as pre_promote or before_stop. The command is split into words, and any `args` are
  * appended. After timeout_ms (0: never) it is ended with ERR_TIMEOUT. False if none is configured. */
-bool op_command(struct pg *pg, const char *command, const char *const *args,
-                const char *const *extra, uint64_t timeout_ms, op_line line, op_next next);
+bool op_command(struct pg *pg, const char *command, const char *const *args, const char *const *extra,
+                uint64_t timeout_ms, op_line line, op_next next);
 
 #endif

@@ -126,8 +126,9 @@ static void go_on(struct pg *pg)
 static void aside_ended(struct pg *pg, int err)
 {
     if (err != 0 && pg->op.abort_err == 0) {
-        log_warning(pg->cfg.log, "cannot keep PostgreSQL's log through the rejoin: %s; set log_directory to a "
-                                 "directory outside the data directory",
+        log_warning(pg->cfg.log,
+                    "cannot keep PostgreSQL's log through the rejoin: %s; set log_directory to a "
+                    "directory outside the data directory",
                     pg->op.result.errmsg);
     }
     go_on(pg);
@@ -136,8 +137,9 @@ static void aside_ended(struct pg *pg, int err)
 static void back_ended(struct pg *pg, int err)
 {
     if (err != 0 && pg->op.abort_err == 0) {
-        log_warning(pg->cfg.log, "PostgreSQL's log from before a rejoin stays beside the data directory; remove it "
-                                 "when you have read it: %s",
+        log_warning(pg->cfg.log,
+                    "PostgreSQL's log from before a rejoin stays beside the data directory; remove it "
+                    "when you have read it: %s",
                     pg->op.result.errmsg);
     }
     go_on(pg);

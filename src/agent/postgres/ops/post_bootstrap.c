@@ -93,8 +93,7 @@ static void bootstrap_command(struct pg *pg, op_next next)
 {
     const char *const *service = settings_service(pg);
     const char *extra[] = {"PGOPTIONS=" BOOTSTRAP_OPTIONS, service != NULL ? service[0] : NULL, NULL};
-    const char *command =
-        json_string_value(json_object_get(pg->config->bootstrap, "post_bootstrap"));
+    const char *command = json_string_value(json_object_get(pg->config->bootstrap, "post_bootstrap"));
     const char *args[2] = {NULL};
     buf_auto conninfo = {.max = 4096};
 
@@ -131,9 +130,13 @@ static void bootstrap_checkpoint(struct pg *pg, op_next next)
 
 void order_post_bootstrap(struct pg *pg)
 {
-    static const op_step steps[] = {
-        connect_locally, bootstrap_quiet, bootstrap_superuser, bootstrap_command, bootstrap_roles,
-        bootstrap_checkpoint, NULL};
+    static const op_step steps[] = {connect_locally,
+                                    bootstrap_quiet,
+                                    bootstrap_superuser,
+                                    bootstrap_command,
+                                    bootstrap_roles,
+                                    bootstrap_checkpoint,
+                                    NULL};
 
     if (pg->facts.run != PG_RUN_UP || pg->facts.recovery) {
         op_fail(pg, ERR_STOPPED, "PostgreSQL does not run as a primary");

@@ -28,11 +28,7 @@
 #include <assert.h>
 #include <signal.h>
 
-enum { PROMOTE_POLL_MS = 4,
-       REPLAY_POLL_MS = 10,
-       SLOTS_MS = 300,
-       SESSIONS_MS = 2000,
-       PRE_PROMOTE_MS = 600 * 1000 };
+enum { PROMOTE_POLL_MS = 4, REPLAY_POLL_MS = 10, SLOTS_MS = 300, SESSIONS_MS = 2000, PRE_PROMOTE_MS = 600 * 1000 };
 
 struct promote {
     struct buf drop_slots; /* the statement */
@@ -249,10 +245,20 @@ static void promote_done(struct pg *pg, int err)
 
 void order_promote(struct pg *pg)
 {
-    static const op_step steps[] = {
-        drop_unready_slots, seq_summarizer_promotion, write_settings, seq_promote_reload, end_sessions, pre_promote,
-        seq_find_free_timeline, seq_provenance_synced, reserve_timeline, await_replay, seq_mark_received_segments,
-        promote_file, promote_signal, NULL};
+    static const op_step steps[] = {drop_unready_slots,
+                                    seq_summarizer_promotion,
+                                    write_settings,
+                                    seq_promote_reload,
+                                    end_sessions,
+                                    pre_promote,
+                                    seq_find_free_timeline,
+                                    seq_provenance_synced,
+                                    reserve_timeline,
+                                    await_replay,
+                                    seq_mark_received_segments,
+                                    promote_file,
+                                    promote_signal,
+                                    NULL};
 
     if (pg->facts.run != PG_RUN_UP || !pg->facts.recovery) {
         op_fail(pg, ERR_STOPPED, "PostgreSQL does not run as a standby");

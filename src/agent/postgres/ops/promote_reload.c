@@ -21,9 +21,11 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { SUSPECT_MS = 2000, /* then the files may override a value, or the host is slow */
-       QUERY_POLL_MS = 1,
-       PROCESS_POLL_MS = 10 };
+enum {
+    SUSPECT_MS = 2000, /* then the files may override a value, or the host is slow */
+    QUERY_POLL_MS = 1,
+    PROCESS_POLL_MS = 10
+};
 
 struct promote_reload {
     bool files_checked;

@@ -45,8 +45,9 @@ static void recovered(struct pg *pg, int err)
 static void recover_run(struct pg *pg, int err)
 {
     char program[PG_PATH_LEN], conf[PG_PATH_LEN + 32];
-    const char *options[] = {"-D", pg->data_dir, settings_config_option(pg, conf), "-c", keep_wal_setting(pg),
-                             "--log_destination=stderr", NULL};
+    const char *options[] = {"-D", pg->data_dir,         settings_config_option(pg, conf),
+                             "-c", keep_wal_setting(pg), "--log_destination=stderr",
+                             NULL};
     struct single_user run;
 
     if (op_return_if_error(pg, err))

@@ -28,12 +28,14 @@
 #include <sys/un.h>
 #include <unistd.h>
 
-enum { LOCK_LEN = 2 * PG_PATH_LEN,
-       NO_PID = 9999999, /* above PID_MAX_LIMIT, and no shorter than any PID */
-       LOCK_WRITE_US = 100 * 1000 };
+enum {
+    LOCK_LEN = 2 * PG_PATH_LEN,
+    NO_PID = 9999999, /* above PID_MAX_LIMIT, and no shorter than any PID */
+    LOCK_WRITE_US = 100 * 1000
+};
 
-static const char *const scratch_directories[] = {"pg_dynshmem", "pg_notify", "pg_serial",
-                                                  "pg_snapshots", "pg_stat_tmp"};
+static const char *const scratch_directories[] = {"pg_dynshmem", "pg_notify", "pg_serial", "pg_snapshots",
+                                                  "pg_stat_tmp"};
 
 struct repair {
     struct job job;
@@ -58,8 +60,7 @@ static bool is_server_process(const struct repair *repair, long pid)
         return false;
     snprintf(path, sizeof(path), "/proc/%ld/exe", pid);
     return readlink(path, exe, sizeof(exe) - 1) < 0 || same_file(path, repair->program) ||
-           strstr(basename(exe), "postgres") != NULL ||
-           strstr(basename(exe), basename(repair->program)) != NULL;
+           strstr(basename(exe), "postgres") != NULL || strstr(basename(exe), basename(repair->program)) != NULL;
 }
 
 static bool server_may_run(const struct repair *repair)
@@ -194,8 +195,7 @@ static void repair_run(struct job *job)
     repair_segments(repair);
     retire_dead_pid(repair, path_join(path, repair->data_dir, "postmaster.pid"));
     remove_stale_lock(repair, path);
-    for (const char *dir = strtok_r(repair->socket_dirs, ",\n", &rest); dir != NULL;
-         dir = strtok_r(NULL, ",\n", &rest))
+    for (const char *dir = strtok_r(repair->socket_dirs, ",\n", &rest); dir != NULL; dir = strtok_r(NULL, ",\n", &rest))
         repair_socket_lock(repair, dir);
 }
 

@@ -36,8 +36,9 @@ OP_STATE(struct resume, NULL);
 static void resumed(struct pg *pg, int err)
 {
     if (err == 0 && PQntuples(pg->op.res) == 0)
-        err = errmsg_fail(ERR_REFUSED, pg->op.result.errmsg, "replay stays paused: it has a delay, has reached its "
-                                                             "recovery target, or needs a restart with higher limits");
+        err = errmsg_fail(ERR_REFUSED, pg->op.result.errmsg,
+                          "replay stays paused: it has a delay, has reached its "
+                          "recovery target, or needs a restart with higher limits");
     if (err == 0 && PQgetvalue(pg->op.res, 0, 0)[0] == 't') /* the order can precede the next status query */
         log_warning(pg->cfg.log, "resumed the paused WAL replay, because commits were waiting for this standby");
     monitor_refresh(pg);

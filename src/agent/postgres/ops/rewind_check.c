@@ -39,14 +39,8 @@ enum {
 };
 
 /* The parts of a data directory that can be on different file systems. */
-enum area { AREA_DATA,
-            AREA_WAL,
-            AREA_NR };
-enum { COL_OTHER_FILES = AREA_NR,
-       COL_OPENED,
-       COL_CHECKSUMS,
-       COL_SKIPPED,
-       COL_NR };
+enum area { AREA_DATA, AREA_WAL, AREA_NR };
+enum { COL_OTHER_FILES = AREA_NR, COL_OPENED, COL_CHECKSUMS, COL_SKIPPED, COL_NR };
 
 /* Uses only the functions that the rewind role may execute. A read of 0 bytes opens the file.
  * Empty files, which include sockets, are not opened by pg_rewind either. The filter's condition goes between the two

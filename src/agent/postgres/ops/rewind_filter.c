@@ -38,13 +38,15 @@ enum {
     TRY_MS = 10000,
     TIMELINE_DIGITS = 8,
 };
-enum { COL_RESTART_LSN,
-       COL_SLOT_IS_SAFE,
-       COL_FORK_SEGMENT,
-       COL_END_LSN,
-       COL_OLDEST_COPIED_SLOT,
-       COL_NEWEST_COPIED_SLOT,
-       COL_NR };
+enum {
+    COL_RESTART_LSN,
+    COL_SLOT_IS_SAFE,
+    COL_FORK_SEGMENT,
+    COL_END_LSN,
+    COL_OLDEST_COPIED_SLOT,
+    COL_NEWEST_COPIED_SLOT,
+    COL_NR
+};
 
 struct filtering {
     struct rewind_filter *ret;

@@ -24,11 +24,13 @@
 
 #include <signal.h>
 
-enum { CHECKPOINT_MS = 3600 * 1000,
-       SHORT_CHECKPOINT_MS = 300,
-       CHECKPOINTS_MAX = 3,
-       CONSUMERS_QUERY_MS = 2000,
-       MAY_STOP_EVERY_MS = 1 };
+enum {
+    CHECKPOINT_MS = 3600 * 1000,
+    SHORT_CHECKPOINT_MS = 300,
+    CHECKPOINTS_MAX = 3,
+    CONSUMERS_QUERY_MS = 2000,
+    MAY_STOP_EVERY_MS = 1
+};
 
 struct stop {
     bool immediate;

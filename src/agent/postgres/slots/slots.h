@@ -8,8 +8,7 @@
 #include "pgquorum/base/kept_files.h"
 #include "pgquorum/base/log.h"
 
-enum { SLOTS_LANES = 2,
-       SLOTS_LANE_CHANGES = 4 }; /* steps other than SLOT_ADVANCE, which must rest on recent facts */
+enum { SLOTS_LANES = 2, SLOTS_LANE_CHANGES = 4 }; /* steps other than SLOT_ADVANCE, which must rest on recent facts */
 struct slots_lane {
     struct pg *pg;
     struct sql *sql;

@@ -9,9 +9,7 @@
 #include "agent/postgres/pg.h"
 #include "os/child.h"
 
-enum { SAMPLE_MS = 1000,
-       BUSY_BYTES = 32 << 10,
-       BUSY_TICKS = 3 };
+enum { SAMPLE_MS = 1000, BUSY_BYTES = 32 << 10, BUSY_TICKS = 3 };
 
 enum worker_kind {
     WORKER_THREAD,

@@ -45,8 +45,7 @@ void failure_of_replay(struct pg *pg, const char *fatal)
 
 static void operation_ended(struct pg *pg, const struct pg_result *result)
 {
-    enum failure_step step =
-        result->kind < sizeof(steps) / sizeof(steps[0]) ? steps[result->kind] : FAILURE_NONE;
+    enum failure_step step = result->kind < sizeof(steps) / sizeof(steps[0]) ? steps[result->kind] : FAILURE_NONE;
     bool still_starting = step == FAILURE_START && pg->process.pid != 0;
 
     if (result->err == 0) {
@@ -65,7 +64,6 @@ void failure_update(struct pg *pg)
 
     if (pg->op.ended)
         operation_ended(pg, &pg->op.result);
-    if (facts->run == PG_RUN_UP &&
-        (pg->failure_step == FAILURE_START || !facts->recovery || facts->receiver_streaming))
+    if (facts->run == PG_RUN_UP && (pg->failure_step == FAILURE_START || !facts->recovery || facts->receiver_streaming))
         set(pg, FAILURE_NONE, CODE_NONE, "");
 }

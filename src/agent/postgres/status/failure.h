@@ -4,11 +4,7 @@
 
 struct pg;
 
-enum failure_step { FAILURE_NONE,
-                    FAILURE_START,
-                    FAILURE_REPLAY,
-                    FAILURE_COMPARE,
-                    FAILURE_DATA };
+enum failure_step { FAILURE_NONE, FAILURE_START, FAILURE_REPLAY, FAILURE_COMPARE, FAILURE_DATA };
 
 /* Record why the postmaster exited during its start. */
 void failure_of_start(struct pg *pg, const char *errmsg);

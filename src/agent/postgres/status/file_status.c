@@ -100,16 +100,15 @@ static void inspect_run(struct job *job)
     inspect->copies_timeline = slot_copies_timeline(&inspect->copies);
     procfs_sample(procfs_auxiliary(inspect->postmaster, "walreceiver"), &inspect->receiver);
     snprintf(dir, sizeof(dir), "%s/pg_wal", inspect->data_dir);
-    inspect->scan = wal_end_find_through(dir, control->wal_segment_size, inspect->control.wal_block_size,
-                                         SCAN_BYTES, control_end(control), &inspect->end);
+    inspect->scan = wal_end_find_through(dir, control->wal_segment_size, inspect->control.wal_block_size, SCAN_BYTES,
+                                         control_end(control), &inspect->end);
     if (inspect->scan == WAL_END_UNKNOWN) { /* the chain of records tells old bytes from new ones */
         inspect->end = (struct wal_position){.timeline = control->timeline, .lsn = control->checkpoint_lsn};
         inspect->scan = wal_end_find_through(dir, control->wal_segment_size, inspect->control.wal_block_size,
                                              UINT64_MAX, control_end(control), &inspect->end);
     }
-    inspect->incomplete = inspect->scan == WAL_END_FOUND &&
-                          (inspect->end.lsn < control->min_recovery_lsn ||
-                           inspect->end.timeline < control->min_recovery_timeline);
+    inspect->incomplete = inspect->scan == WAL_END_FOUND && (inspect->end.lsn < control->min_recovery_lsn ||
+                                                             inspect->end.timeline < control->min_recovery_timeline);
     if (inspect->incomplete)
         inspect->scan = WAL_END_UNKNOWN;
 }
@@ -121,8 +120,7 @@ static bool lacks_received_lsn(const struct pg *pg)
     bool votes = pg->facts.order == PG_ORDER_NONE && !pg->config->tags.nostream;
     bool alone = pg->upstream_known ? pg->upstream.name[0] == '\0' : !pg->monitor.has_conninfo; /* else adopted */
 
-    return pg->facts.recovery && pg->facts.received_lsn == 0 && alone &&
-           (votes || pg->facts.order == PG_ORDER_DETACH);
+    return pg->facts.recovery && pg->facts.received_lsn == 0 && alone && (votes || pg->facts.order == PG_ORDER_DETACH);
 }
 
 /* Whether the files of a running server should be inspected, because SQL does not give its role or position. */
@@ -137,8 +135,7 @@ static bool wanted(const struct pg *pg)
         return facts->recovery || failure != QUERY_TIMED_OUT;
     if (facts->run != PG_RUN_STARTING)
         return false;
-    return failure == QUERY_NO_SLOT ||
-           (failure == QUERY_REFUSED && facts->standby_signal && startup_idle(pg));
+    return failure == QUERY_NO_SLOT || (failure == QUERY_REFUSED && facts->standby_signal && startup_idle(pg));
 }
 
 static void publish(struct pg *pg, const struct inspect_task *inspect)

@@ -11,9 +11,7 @@
 #include <strings.h>
 
 /* RELEVANCE_LIKELY covers the time after the agent's start, when members are not known yet. */
-enum relevance { RELEVANCE_NONE,
-                 RELEVANCE_LIKELY,
-                 RELEVANCE_NEEDED };
+enum relevance { RELEVANCE_NONE, RELEVANCE_LIKELY, RELEVANCE_NEEDED };
 
 json_t *rows_parse(const char *text)
 {

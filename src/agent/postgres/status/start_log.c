@@ -34,10 +34,7 @@
 #include <string.h>
 #include <unistd.h>
 
-enum { PIPE_BYTES = 1 << 20,
-       STEP_MS = 500,
-       REST_MS = 20,
-       LAST_BYTES = 8192 };
+enum { PIPE_BYTES = 1 << 20, STEP_MS = 500, REST_MS = 20, LAST_BYTES = 8192 };
 
 #define TEE_COMMAND "tee /proc/self/fd/3"
 

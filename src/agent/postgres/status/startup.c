@@ -295,8 +295,7 @@ static void sample_done(struct pg *pg, struct job *job)
         watch->empty_restores++;
     if (other_run || fetched)
         watch->restore_ms = pg_now_ms(pg);
-    if (fetched || (other_run && promoting(pg)) ||
-        process_worked(pg, &sample->process)) {
+    if (fetched || (other_run && promoting(pg)) || process_worked(pg, &sample->process)) {
         watch->empty_restores = 0;
         watch->worked_ms = pg_now_ms(pg);
         advance_note_recovery(pg);

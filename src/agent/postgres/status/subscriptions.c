@@ -14,8 +14,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { EVERY_MS = 5000,
-       QUERY_MS = 5000 };
+enum { EVERY_MS = 5000, QUERY_MS = 5000 };
 
 #define WAITS_NOT "('off', 'false', 'no', '0', 'local')" /* values are stored as they were typed */
 /* jobs/backup/copy_promote.c marks what it disables. A mark is removed once its subscription is enabled or dropped. */

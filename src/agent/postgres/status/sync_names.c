@@ -126,8 +126,8 @@ void sync_names_read(struct pg *pg)
     pg->facts.commits_blocked = blocked && !pg->facts.recovery;
     pg->facts.sync_names_set = shown[0] != '\0' && !blocked;
     pg->facts.sync_names_loading = strcmp(pg->facts.sync_names, shown) != 0;
-    pg->facts.sync_names_just_found = pg->facts.sync_names_loading && monitor->sync_found &&
-                                      (!same || (idle && monitor->sync_looks < SYNC_AGAIN));
+    pg->facts.sync_names_just_found =
+        pg->facts.sync_names_loading && monitor->sync_found && (!same || (idle && monitor->sync_looks < SYNC_AGAIN));
     if (pg->facts.sync_names_loading && idle)
         inspect_checkpointer(pg);
     if (pg->facts.sync_names_loading || other)

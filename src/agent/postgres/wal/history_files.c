@@ -36,9 +36,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-enum { RETRY_MS = 10000,
-       OLDER_KEPT = TIMELINES_LISTED, /* IDs below the oldest segment's timeline */
-       TEXT_MAX = FILE_LEN_MAX };
+enum {
+    RETRY_MS = 10000,
+    OLDER_KEPT = TIMELINES_LISTED, /* IDs below the oldest segment's timeline */
+    TEXT_MAX = FILE_LEN_MAX
+};
 
 struct sweep {
     struct job job;

@@ -23,8 +23,7 @@
 #include <stdio.h>
 #include <string.h>
 
-enum { CHECK_MS = 5000,
-       REPORT_MS = 24 * 3600 * 1000 };
+enum { CHECK_MS = 5000, REPORT_MS = 24 * 3600 * 1000 };
 
 static void set(struct pg *pg, enum pg_summaries next, const char *message)
 {

@@ -257,6 +257,17 @@ static bool awaits_writes(struct sim *s)
     return true;
 }
 
+/* The winner streams from a survivor that could not confirm its commits otherwise (S372). */
+static uint64_t fetch_ms(struct sim *s)
+{
+    const struct sim_node *winner = sim_node_named(s, sim_check_holder(s));
+    const struct sim_node *source = winner != NULL ? sim_node_named(s, winner->pg.upstream.name) : NULL;
+
+    if (source == NULL || source == s->lost_host.node || !winner->pg.streaming)
+        return 0;
+    return sim_pg_backlog_ms(&winner->pg, &source->pg);
+}
+
 void sim_lost_host_step(struct sim *s)
 {
     struct sim_lost_host *lost = &s->lost_host;
@@ -265,7 +276,8 @@ void sim_lost_host_step(struct sim *s)
 
     if (lost->node == NULL || awaits_writes(s))
         return;
-    overdue = s->world.now_ms > lost->at_ms + lost->bound_ms;
+    lost->fetch_ms = MAX(lost->fetch_ms, fetch_ms(s));
+    overdue = s->world.now_ms > lost->at_ms + lost->bound_ms + lost->fetch_ms;
     if (has_primary(s) || !is_still_promised(s) ||
         (overdue && (is_unproven_and_behind(s, lost->node) || awaits_rewind(s, lost->node)))) {
         s->stats.situations[SIM_LOST_UNPROVEN] += overdue;

@@ -14,6 +14,7 @@ struct sim_lost_host {
     struct sim_node *node; /* NULL: no loss is being judged */
     uint64_t raft_id;
     uint64_t at_ms, bound_ms;
+    uint64_t fetch_ms;        /* what the winner's link needs for the WAL that it fetches from a survivor */
     uint64_t epoch, lease_ms; /* of the lock at that time */
     uint64_t acknowledged_ms; /* when a primary that counts last acknowledged a commit; 0 never */
     uint64_t away_ms;         /* after the verdict; 0: until everything is healed */

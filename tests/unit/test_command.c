@@ -18,7 +18,7 @@ static uint64_t random_next(uint64_t *seed)
     return *seed;
 }
 
-enum { COMMAND_LAST = COMMAND_SITE_ALONE };
+enum { COMMAND_LAST = COMMAND_SYNC_OUTSIDER };
 
 /* One command of each type with every field set; what it points to is borrowed. */
 static void sample(enum command_type type, struct command *c)
@@ -90,6 +90,7 @@ static void sample(enum command_type type, struct command *c)
         c->status.slots = slots;
         break;
     case COMMAND_SYNC:
+    case COMMAND_SYNC_OUTSIDER:
         c->sync.epoch = 5;
         c->sync.expected_version = 17;
         strcpy(c->sync.primary, "n1");

@@ -106,7 +106,7 @@ struct sync_view {
     bool fenced;     /* the applied record is ours, of this epoch, and no other can still take effect */
     bool standby;    /* PostgreSQL runs, not promoted yet */
     bool no_standby; /* none runs that could follow this promotion */
-    bool primary_never_led; /* ha_peer_never_led() of the record's primary */
+    bool omits_primary; /* ha_peer_is_outsider() of the record's primary */
     bool reopen;     /* it was the primary before, and is about to open again */
     bool can_shut_out; /* ... by a crash recovery, during which the clients can be shut out */
     bool open;       /* PostgreSQL runs as primary; else its value comes into force at the start */

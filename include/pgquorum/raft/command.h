@@ -67,6 +67,7 @@ enum command_type { /* on disk: never renumber or reuse */
     COMMAND_ONE_DISK = 41,      /* the owner accepts commits on one disk, until a standby is synchronous */
     /* format 6 */
     COMMAND_SITE_ALONE = 42, /* the primary's site has lost contact with all others, or has it again (other_side.h) */
+    COMMAND_SYNC_OUTSIDER = 43, /* SYNC by a holder that the former set did not list (ha_peer_is_outsider()) */
 };
 
 enum member_role { /* on disk and on the wire: never renumber */

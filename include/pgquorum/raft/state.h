@@ -95,6 +95,7 @@ bool state_slot_lost(const struct state_slot *slot);
 struct state_sync {
     uint64_t version; /* log index of the newest change, kept while not active; 0: never written */
     bool active;
+    bool primary_is_outsider;
     char primary[NAME_LEN];
     unsigned standbys_nr;
     char standbys[MEMBERS_MAX][NAME_LEN];

@@ -75,9 +75,9 @@ bool ha_peer_outdated(const struct ha_view *v, const struct ha_peer *p)
     return p->restoring || transition_discards(&v->transition, p->timeline);
 }
 
-bool ha_peer_never_led(const struct ha_view *v, const struct ha_peer *p)
+bool ha_peer_is_outsider(const struct ha_view *v, const struct ha_peer *p)
 {
-    return p->sync_primary && p->led_timeline < ha_view_timeline(v);
+    return p->sync_primary && v->sync.primary_is_outsider && p->led_timeline < ha_view_timeline(v);
 }
 
 bool ha_view_caught_up(const struct ha_view *v)

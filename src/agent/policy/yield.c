@@ -107,7 +107,7 @@ static struct yield_earlier present_set(const struct ha_view *v)
                                 .server = v->pg->open_server};
 
     for (unsigned i = 0; i < v->peers_nr && v->sync.active; i++) {
-        if (v->peers[i].in_sync && !ha_peer_never_led(v, &v->peers[i]))
+        if (v->peers[i].in_sync && !ha_peer_is_outsider(v, &v->peers[i]))
             set.ids[set.nr++] = v->peers[i].id;
     }
     return set;

@@ -760,7 +760,7 @@ static void first_record(const struct sync_view *v, struct state_sync *ret)
         if (strcasecmp(old->standbys[i], v->name) != 0)
             add(ret->standbys, &ret->standbys_nr, old->standbys[i]);
     }
-    if (old->primary[0] != 0 && !v->primary_never_led)
+    if (old->primary[0] != 0 && !v->omits_primary)
         add(ret->standbys, &ret->standbys_nr, old->primary);
     ret->quorum = old->quorum < ret->standbys_nr ? old->quorum : ret->standbys_nr;
 }

@@ -385,7 +385,7 @@ static void view_init(struct agent *a, const struct ha_view *v, bool open, struc
         return;
     }
     view_expected(a, v, s);
-    s->primary_never_led = ANY_OF(v->peers, v->peers_nr, p, ha_peer_never_led(v, p));
+    s->omits_primary = ANY_OF(v->peers, v->peers_nr, p, ha_peer_is_outsider(v, p));
     s->no_standby = true;
     for (unsigned i = 0; i < v->peers_nr; i++)
         s->no_standby = s->no_standby && !expected_may_follow(&sync->expected, v, &v->peers[i]);
@@ -494,6 +494,7 @@ void agent_observe_sync(struct agent *a, struct ha_view *v)
 
     v->sync.active = record->active;
     v->sync.quorum = record->quorum;
+    v->sync.primary_is_outsider = record->primary_is_outsider;
     v->sync.names_empty = a->sync.wanted_known && !a->sync.wanted_user && a->sync.wanted[0] == '\0';
     v->sync.member = sync_trusts_node(dcs_state(a->cfg.dcs), v->name, dcs_identity(a->cfg.dcs)->id);
     v->sync.primary = v->sync.member && strcmp(record->primary, v->name) == 0;
@@ -627,10 +628,20 @@ static void proposed(struct agent *a, int err, uint64_t index)
     }
 }
 
+static enum command_type command_for(const struct agent *a, const struct ha_view *v)
+{
+    const struct state_sync *old = &dcs_state(a->cfg.dcs)->sync;
+    bool lists_only_others = !v->sync.member && (old->primary[0] != 0 || old->standbys_nr > 0);
+    char why_not[REASON_LEN];
+
+    return lists_only_others && dcs_supports(a->cfg.dcs, COMMAND_SYNC_OUTSIDER, why_not) ? COMMAND_SYNC_OUTSIDER
+                                                                                         : COMMAND_SYNC;
+}
+
 static void propose(struct agent *a, const struct ha_view *v)
 {
     const struct state_sync *next = &a->sync.step.record;
-    struct command c = {.type = COMMAND_SYNC};
+    struct command c = {.type = command_for(a, v)};
 
     c.sync.epoch = v->lock.epoch;
     c.sync.expected_version = dcs_state(a->cfg.dcs)->sync.version;

@@ -75,6 +75,7 @@ static void command_words(const struct command *c, char *ret, size_t len)
         snprintf(ret, len, "%u slots", c->status.slots_nr);
         break;
     case COMMAND_SYNC:
+    case COMMAND_SYNC_OUTSIDER:
         snprintf(ret, len, "primary %s, %u standbys", c->sync.active ? c->sync.primary : "none", c->sync.standbys_nr);
         break;
     case COMMAND_MEMBER:

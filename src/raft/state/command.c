@@ -40,6 +40,10 @@ static const struct field grant_fields[] = {TEXT(grant.name),   U64(grant.incarn
                                             BOOL(grant.override), U64(grant.request_id),  END};
 static const struct field release_fields[] = {U64(release.epoch), U64(release.incarnation), U32(release.timeline),
                                               U64(release.lsn),   TEXT(release.successor),  END};
+static const struct field sync_fields[] = {
+    U64(sync.epoch), U64(sync.expected_version), TEXT(sync.primary),
+    LIST(FIELD_ARRAY, sync.standbys, sync.standbys_nr, MEMBERS_MAX, listed_name_fields),
+    U32(sync.quorum), BOOL(sync.active), END};
 
 /* The one list of types and their fields. On disk: the fields of a released type never change. */
 static const struct {
@@ -63,10 +67,7 @@ static const struct {
                                          LIST(FIELD_OWNED_ARRAY, status.slots, status.slots_nr,
                                               SLOTS_MAX, slot_position_fields),
                                          END}},
-    [COMMAND_SYNC] = {"sync", FIELDS{U64(sync.epoch), U64(sync.expected_version), TEXT(sync.primary),
-                                     LIST(FIELD_ARRAY, sync.standbys, sync.standbys_nr, MEMBERS_MAX,
-                                          listed_name_fields),
-                                     U32(sync.quorum), BOOL(sync.active), END}},
+    [COMMAND_SYNC] = {"sync", sync_fields},
     [COMMAND_MEMBER] = {"member",
                         FIELDS{TEXT(member.name), U64(member.node_id), U64(member.incarnation),
                                TEXT(member.raft_addr), TEXT(member.api_url), TEXT(member.conn_url),
@@ -135,6 +136,7 @@ static const struct {
                         FIELDS{U64(counts.epoch), TEXT(counts.name), U64(counts.node_id), BOOL(counts.counts), END}},
     [COMMAND_ONE_DISK] = {"one_disk", FIELDS{U64(one_disk.epoch), U64(one_disk.expected_version), END}},
     [COMMAND_SITE_ALONE] = {"site_alone", FIELDS{U64(site_alone.epoch), TEXT(site_alone.site), END}},
+    [COMMAND_SYNC_OUTSIDER] = {"sync_outsider", sync_fields},
 };
 enum { COMMAND_TYPES = sizeof command_table / sizeof command_table[0] };
 

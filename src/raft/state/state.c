@@ -85,6 +85,7 @@ static const struct {
     [COMMAND_COUNTS] = {state_rule_counts, ORDER_NONE},
     [COMMAND_ONE_DISK] = {state_rule_one_disk, ORDER_NONE},
     [COMMAND_SITE_ALONE] = {state_rule_site_alone, ORDER_NONE},
+    [COMMAND_SYNC_OUTSIDER] = {state_rule_sync, ORDER_SYNC},
 };
 
 static struct state_proposer *proposer_find(const struct state *s, uint64_t proposer)

@@ -32,6 +32,12 @@ bool state_names_sorted(char names[][NAME_LEN], unsigned n)
     return true;
 }
 
+static bool is_outsider(const struct state *s, const struct command *c)
+{
+    return c->type == COMMAND_SYNC_OUTSIDER ||
+           (s->sync.primary_is_outsider && strcmp(s->sync.primary, c->sync.primary) == 0);
+}
+
 /* Compare-and-set: what an earlier life of the holder, or an earlier try whose outcome it does not know,
  * still has on the way must not undo what it has built upon since (S13). */
 unsigned state_rule_sync(struct state *s, struct command *c, struct state_result *ret)
@@ -56,6 +62,7 @@ unsigned state_rule_sync(struct state *s, struct command *c, struct state_result
     } else {
         s->sync = (struct state_sync){.version = ret->index,
                                       .active = true,
+                                      .primary_is_outsider = is_outsider(s, c),
                                       .standbys_nr = c->sync.standbys_nr,
                                       .quorum = c->sync.quorum};
         memcpy(s->sync.primary, c->sync.primary, sizeof s->sync.primary);

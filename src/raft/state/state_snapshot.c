@@ -301,6 +301,8 @@ static const struct field state_fields_14[] = {
 /* Since version 15: state that only commands of format 6 set. */
 static const struct field state_fields_15[] = {
     TEXT(state, site_alone),
+    BOOL(state, sync.primary_is_outsider),
+    BOOL(state, sync_before.primary_is_outsider),
     END,
 };
 

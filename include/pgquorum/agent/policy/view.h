@@ -189,6 +189,7 @@ struct ha_cluster {
 struct ha_sync {
     bool active, member; /* member: this node is listed, or the record's primary */
     bool primary;        /* this node is the record's primary */
+    bool primary_is_outsider;
     unsigned quorum;     /* votes that a listed node needs besides its own */
     bool needs_standby;  /* the holder's commits may not go on alone (second_copy.h) */
     bool counts;         /* this node, as in ha_peer */
@@ -314,9 +315,9 @@ uint64_t ha_view_stop_lsn(const struct ha_view *v);
 /* A transition bars this node, or has discarded its data. The same for another member. */
 bool ha_view_outdated(const struct ha_view *v);
 bool ha_peer_outdated(const struct ha_view *v, const struct ha_peer *p);
-/* S13. This member has made itself the primary of the synchronous set, and was not promoted then. An operator may have
- * chosen it although it lacks commits, so no later set takes it over. */
-bool ha_peer_never_led(const struct ha_view *v, const struct ha_peer *p);
+/* S13. This member has made itself the primary of a synchronous set that did not list it, and was not promoted then. An
+ * operator has chosen it although it may lack commits, so no later set takes it over. */
+bool ha_peer_is_outsider(const struct ha_view *v, const struct ha_peer *p);
 /* A switchover to a site may go to this member. */
 bool ha_view_destined(const struct ha_view *v, const char *name, const char *site);
 /* The bar can be lifted: this standby has all that the primary had a moment ago. */

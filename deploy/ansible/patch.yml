@@ -1,4 +1,4 @@
-# ansible-playbook -i inventory.yml patch.yml (docs/deploy.md#ansible)
+# ansible-playbook -i inventory.yml patch.yml (docs/layouts/ansible.md)
 - name: Patch the hosts of a pgquorum cluster, one at a time
   hosts: pgquorum
   become: true

@@ -1,4 +1,4 @@
-# ansible-playbook -i inventory.yml playbook.yml (docs/deploy.md#ansible)
+# ansible-playbook -i inventory.yml playbook.yml (docs/layouts/ansible.md)
 - name: Set up a pgquorum cluster
   hosts: pgquorum
   become: true

@@ -1,6 +1,6 @@
 # values.schema.json refuses unknown keys. `helm get values` shows those of a release; pass them corrected with -f.
 
-# The image that you have built from deploy/Containerfile (docs/deploy.md); default localhost/pgquorum:latest.
+# The image that you have built from deploy/Containerfile (docs/layouts/containers.md); default localhost/pgquorum:latest.
 # Either a string, or a map with any of these keys. With a registry or repository, the default tag is the chart's
 # appVersion. A map replaces a release's string as a whole, also with --reuse-values.
 #   image: {registry: example.com, repository: pgquorum, tag: "0.10.0", digest: "sha256:...", pullPolicy: Always}
@@ -23,7 +23,7 @@ initScripts: {}
 # A Secret with the keys `cluster` (at least 32 random characters) and `password` (the superuser's).
 # Without it, one is generated.
 existingSecret: ""
-# Lets the volumes of a former release start with another `cluster` (docs/deploy.md#a-lost-or-leaked-secret).
+# Lets the volumes of a former release start with another `cluster` (docs/layouts/containers.md#a-lost-or-leaked-secret).
 # It counts only for `helm install` and for tools that only render the chart. Set it back afterwards.
 newSecret: false
 

@@ -1,4 +1,4 @@
-# Three members on one host, and HAProxy before them (docs/deploy.md): the primary is at 127.0.0.1:5432, the
+# Three members on one host, and HAProxy before them (docs/layouts/containers.md): the primary is at 127.0.0.1:5432, the
 # standbys at 127.0.0.1:5433, and the dashboard at http://127.0.0.1:8008/dashboard. Clients need TLS.
 # Set no CPU limit: it can get a busy primary fenced.
 x-member: &member

@@ -11,7 +11,7 @@ from jepsen.faults.fault import Fault
 from jepsen.faults.network import both_ways
 from lab.processes import freeze, wait_for
 
-SILENCE = 2.0  # seconds; a silent standby stays in the synchronous set at least that long (docs/replication.md)
+SILENCE = 2.0  # seconds; a silent standby stays in the synchronous set at least that long (docs/operate/replication.md)
 WRITE = "set synchronous_commit = local; select pg_logical_emit_message(true, 'jepsen', '')::text"
 CONFIRMED = """
 select count(*) filter (where flush_lsn >= %s::pg_lsn), current_setting('synchronous_standby_names') <> ''

@@ -157,7 +157,7 @@ class Frozen(Fault):
         if self.node is not None:
             thawed = time.monotonic()
             processes.thaw([pid for pid in self.pids if pid in self.node.pids()])
-            # What was queued may be answered before the guard runs: see docs/safety.md.
+            # What was queued may be answered before the guard runs: see docs/guarantees/safety.md.
             self.lab.thaws.append(Thaw(self.node.name, self.begun, thawed))
 
 

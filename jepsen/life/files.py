@@ -46,7 +46,7 @@ def move_primary(owner, node):
 
 
 class SpoiledFile(Mishap):
-    """Nobody writes to the table, since that would spread the damage (docs/safety.md, "Damage to tables can spread").
+    """Nobody writes to the table, since that would spread the damage (docs/guarantees/safety.md, "Damage can spread").
     Backups and new members can copy it, so until the repair the table is judged by its files: no member may lose a
     whole one, unless the owner replaces that data."""
 
@@ -115,7 +115,7 @@ class SpoiledFile(Mishap):
                 self.owner.report("contents", f"the good copy of {self.table} on {node} was destroyed")
 
     def repair(self):
-        """docs/runbooks/damaged-pages.md"""
+        """docs/runbooks/damaged-data.md"""
         owner = self.owner
         if owner.paused or owner.running() or owner.open("restore") or owner.open("upgrade"):
             return False
@@ -139,7 +139,7 @@ class SpoiledFile(Mishap):
         return False
 
     def judge_scrub(self):
-        """It has succeeded. A page that every member lacks passes (docs/scrub.md, "Limits"). Returns False if the
+        """It has succeeded. A page that every member lacks passes (docs/operate/scrub.md). Returns False if the
         repaired table cannot be compared yet."""
         owner, serving = self.owner, self.serving()
         bad = [node for node in serving if not is_whole(self.path(node))]
@@ -164,7 +164,7 @@ class SpoiledFile(Mishap):
 
 
 class MissingMount(Mishap):
-    """A host boots without the disk of its tablespace. docs/runbooks/members-differ.md"""
+    """A host boots without the disk of its tablespace. docs/runbooks/no-successor.md#a-tablespace-is-missing"""
 
     @staticmethod
     def possible(owner):

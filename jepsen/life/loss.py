@@ -1,4 +1,4 @@
-"""The promise of docs/safety.md that a primary follows the loss of any one host, without an operator."""
+"""The promise of docs/guarantees/safety.md that a primary follows the loss of any one host, without an operator."""
 
 import time
 from contextlib import suppress

@@ -1,5 +1,5 @@
 """Hosts that could become a second primary: a reverted one, a replaced one, a removed one, and a promoted standby.
-The owner takes the precautions and the steps of docs/recovery.md."""
+The owner takes the precautions and the steps of docs/runbooks/recovery.md."""
 
 import time
 from contextlib import contextmanager, suppress
@@ -52,7 +52,7 @@ def take_snapshot(owner):
 
 
 class Reverted(Mishap):
-    """Only while all members are healthy and can be reached, as docs/reference/exceptions.md demands."""
+    """Only while all members are healthy and can be reached, as docs/internals/exceptions.md demands."""
 
     lasts = False
 

@@ -197,7 +197,7 @@ def wait_replayed(primary, standbys):
 
 def test_copied_database(owner):
     """The owner copies a database file by file, and changes the original. A standby then loses power, after the window
-    of docs/safety.md. Every member must still have the copy's rows."""
+    of docs/guarantees/safety.md. Every member must still have the copy's rows."""
     primary = owner.application.host
     standbys = [node for node in owner.lab.reachable(owner.lab.nodes) if node is not primary and owner.streams(node)]
     if not standbys:

@@ -3,7 +3,7 @@
 import time
 from contextlib import suppress
 
-# One host crashes, loses power or is cut off. Damage and lost disks have manual steps (docs/safety.md).
+# One host crashes, loses power or is cut off. Damage and lost disks have manual steps (docs/guarantees/safety.md).
 COVERED = {"primary-isolated", "kill-agent", "kill-guard", "kill-postmaster", "kill-backend", "kill-unsent",
            "kill-host", "power-cut", "torn-log", "freeze-host", "failover-drill"}
 

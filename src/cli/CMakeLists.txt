@@ -178,6 +178,7 @@ add_library(cli STATIC
   status/activity_past.c
   status/activity_read.c
   status/activity_verb.c
+  status/advice.c
   status/health_verb.c
   status/history_verb.c
   status/list.c

@@ -209,7 +209,7 @@ static void dcs_take_raft(struct dcs *d, const struct peer_info *peer, const voi
     known = dcs_know(d, peer->id);
     if (known != NULL && log_changed(&known->refused, dcs_now(d), 60000, text))
         log_error(d->log, "ignoring the Raft leader %s: %s. One of the two hosts may have been reverted to a snapshot: "
-                          "see docs/recovery.md", peer->name, text);
+                          "see docs/runbooks/node-down.md#a-host-is-reverted-to-a-snapshot", peer->name, text);
 }
 
 int dcs_relay(struct dcs *d, uint64_t to, const void *bytes, size_t len)

@@ -5,7 +5,7 @@
 #include "raft/membership/membership.h"
 #include "pgquorum/raft/dcs.h"
 
-/* The DCS's part that takes nodes in and puts them out (docs/membership.md): a node without a place in
+/* The DCS's part that takes nodes in and puts them out (docs/operate/membership.md): a node without a place in
  * the cluster asks for one; members pass the question to the Raft leader as ADMIT; the Raft leader makes
  * the Raft membership follow the records, one change at a time; each node tells its role. Owned by the
  * DCS, whose parts it borrows. */

@@ -95,7 +95,7 @@ class Loss(NamedTuple):
     excluded: frozenset = frozenset()  # the standbys that the owner has ruled out as a primary
 
     def excuse(self):
-        """Why docs/safety.md promises no primary after this loss; None if it does. Its exception for a lowered
+        """Why docs/guarantees/safety.md promises no primary after this loss; None if it does. Its exception for a lowered
         synchronous_commit is missing, because no owner in the life profile sets that."""
         if self.down:
             return "not every host was up"

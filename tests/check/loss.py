@@ -1,7 +1,7 @@
 """What may be lost: nothing under synchronous replication; under asynchronous replication what the old primary had
 acknowledged last, when it was lost without a handover.
 
-The documented window (docs/safety.md): the lost writes of an epoch are its newest ones, without holes, and another epoch
+The documented window (docs/guarantees/safety.md): the lost writes of an epoch are its newest ones, without holes, and another epoch
 followed. What the old primary had acknowledged longer ago than a lease was known to the others, who take over only
 while they lack no more WAL than maximum_lag_on_failover.
 """

@@ -16,7 +16,7 @@ class Commit(NamedTuple):
 
 @dataclass
 class Exemption:
-    """A row of "Two primaries" in docs/safety.md, which the test has brought about."""
+    """A row of "Two primaries" in docs/guarantees/safety.md, which the test has brought about."""
 
     name: str
     hosts: set

@@ -239,7 +239,7 @@ def test_faults(image):
 
 
 def test_lost_secret_and_forgotten_variables(image):
-    (commands,) = [each.commands for each in examples("deploy.md") if "container new-secret" in each.commands]
+    (commands,) = [each.commands for each in examples("layouts/containers.md") if "new-secret" in each.commands]
     with project(image, POSTGRES_USER="seller", POSTGRES_DB="the shop's") as p:
         p.compose("up", "-d")
         with p.application(user="seller", dbname="the shop's") as app:
@@ -319,7 +319,7 @@ def test_backup_upgrade_and_restore(image):
 def test_three_hosts(image):
     """Each is a network namespace. They share one Podman, so the container and the volume get the member's name."""
     hosts = {name: f"{SUBNET}.{number}" for number, name in enumerate(NAMES, 1)}
-    (command,) = [each.commands for each in examples("deploy.md") if "--network host" in each.commands]
+    (command,) = [each.commands for each in examples("layouts/containers.md") if "--network host" in each.commands]
     with project(image) as p:
         p.container = lambda name: name
         for name, address in hosts.items():

@@ -1,4 +1,4 @@
-"""pgquorum-container.service as shipped, on boxes that follow docs/appliance.md. test_ten_years.py is the long test."""
+"""pgquorum-container.service as shipped, on boxes that follow docs/layouts/appliance.md. test_ten_years.py is the long test."""
 
 import re
 
@@ -16,7 +16,7 @@ def agent(box):
 
 def mount_of_backups(box):
     """The unit that systemd makes of the page's fstab. The lab mounts the disks itself."""
-    (fstab,) = re.findall(r"^PARTLABEL=.*?(?=```)", (DOCS / "appliance.md").read_text(), re.M | re.S)
+    (fstab,) = re.findall(r"^PARTLABEL=.*?(?=```)", (DOCS / "layouts/appliance.md").read_text(), re.M | re.S)
     box.path("/tmp/fstab").write_text(fstab)
     box.run("mkdir /tmp/units; SYSTEMD_FSTAB=/tmp/fstab SYSTEMD_SYSFS_CHECK=0 "
             "/usr/lib/systemd/system-generators/systemd-fstab-generator /tmp/units /tmp/units /tmp/units")

@@ -1,4 +1,4 @@
-"""docs/everyday.md as printed, on one cluster with a writer whose acknowledged rows are checked after each task."""
+"""docs/operate/everyday.md as printed, on one cluster with a writer whose acknowledged rows are checked after each task."""
 
 import datetime
 import re
@@ -195,7 +195,7 @@ TASKS = {
     "Restart PostgreSQL in a maintenance window": maintenance_window,
     "Install updates automatically": automatic_updates,
 }
-EXAMPLES = examples("everyday.md")
+EXAMPLES = examples("operate/everyday.md")
 
 
 @pytest.mark.parametrize("heading", dict.fromkeys(example.heading for example in EXAMPLES))

@@ -16,12 +16,14 @@ from lab.features.examples import PAGES, examples, not_printed
 from lab.processes import wait_for
 
 FIRST = ["start/tutorial.md", "start/install.md"]  # they install the packages
-FIRST += ["monitoring.md"]  # it shows a cluster without risks, and a removed member is one until `rotate`
+FIRST += ["operate/monitoring.md"]  # it shows a cluster without risks, and a removed member is one until `rotate`
 FIRST += ["upgrade/major.md"]  # it removes the old version's programs
-LAST = ["connect/pgbouncer.md", "restore/rows.md", "connect/address.md"]  # they leave a pooler, a schema and an address
-LAST += ["secure/security.md", "recovery.md"]  # one replaces the passwords, and the other leaves one member
-APART = [*FIRST, *LAST, "everyday.md"]  # test_everyday.py runs that one
-APART += ["tasks/larger-disk.md", "tasks/leaving.md", "backup/repository.md"]  # each has its test in tests/cluster
+LAST = ["layouts/sites.md"]  # it moves the votes
+LAST += ["logical/slots.md", "operate/extensions.md", "upgrade/updates.md"]  # they leave slots and packages
+LAST += ["connect/pgbouncer.md", "restore/rows.md", "connect/address.md"]  # they leave a pooler, a schema, an address
+LAST += ["secure/security.md", "runbooks/recovery.md"]  # one replaces the passwords, the other leaves one member
+APART = [*FIRST, *LAST, "operate/everyday.md"]  # test_everyday.py runs that one
+APART += ["operate/larger-disk.md", "move/leaving.md", "backup/repository.md"]  # each has its test in tests/cluster
 APART += ["restore/staging.md"]  # and so has this one
 ORDER = FIRST + [page for page in PAGES if page not in APART and any(e.hosts for e in examples(page))] + LAST
 RAFT_BACKUP = "/var/lib/postgresql/main.raft"
@@ -219,7 +221,7 @@ def test_page(reader, page):
     if page != FIRST[0]:
         reader.turn_the_page()
     reader.read(page)
-    if page == "sites.md":
+    if page == "layouts/sites.md":
         reader.forget_sites()
     if page == LAST[-1]:
         survivor = wait_streaming([reader.hosts["node2"]])

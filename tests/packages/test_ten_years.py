@@ -1,4 +1,4 @@
-"""Three boxes that follow docs/appliance.md run for years, and nobody visits.
+"""Three boxes that follow docs/layouts/appliance.md run for years, and nobody visits.
 
 After the page's one command the test only switches power, sets clocks and exchanges boxes. It sees what the application
 and a monitoring system see. PGQUORUM_POWER_CUTS is the number of cuts. PGQUORUM_POWER_SEED chooses their moments, their

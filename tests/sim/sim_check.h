@@ -34,7 +34,7 @@ bool sim_check_calm_since(const struct sim_node *a, const struct sim_node *b, ui
 void sim_check_configured(struct sim *s, uint64_t version, uint64_t from);
 /* Its Raft directory is empty now, or an older image of itself: still the same node then, which the others must refuse. */
 void sim_check_wiped(struct sim_node *n, bool empty);
-/* The cluster goes on with this node alone, from this state (docs/recovery.md): what only the others knew is void, and they
+/* The cluster goes on with this node alone, from this state (docs/runbooks/recovery.md): what only the others knew is void, and they
  * are outside until their Raft directories are new. */
 void sim_check_recovered(struct sim_node *survivor, const struct state *state);
 /* The same by a takeover. The others are the old side until they rejoin, and may be open until they have contact. */

@@ -54,7 +54,7 @@ static bool needs_excluded(const struct sim *s, const struct sim_node *lost)
     return others == 0 || (excluded > 0 && others <= set->quorum);
 }
 
-/* The exceptions of docs/reference/exceptions.md, as far as the model has their settings. Add none here that
+/* The exceptions of docs/internals/exceptions.md, as far as the model has their settings. Add none here that
  * is not named there. */
 static bool is_exception(const struct sim *s, const struct sim_node *lost)
 {

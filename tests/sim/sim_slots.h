@@ -4,7 +4,7 @@
 #include "sim_pg_wal.h"
 #include "pgquorum/agent/postgres.h"
 
-/* One logical slot and its consumer (docs/slots.md), as PostgreSQL up to 16 has them. Either the configuration declares
+/* One logical slot and its consumer (docs/logical/slots.md), as PostgreSQL up to 16 has them. Either the configuration declares
  * it, or its consumer creates and drops it at random moments. A standby gets its
  * copy when it starts, and nobody but the agent moves it. Old rows of the system catalogs are counted by the WAL that
  * needs them for its decoding, so an LSN stands for a catalog_xmin, too. */

@@ -681,6 +681,26 @@ static void explained(void **state)
                "");
 }
 
+#define BARRED(name, obstacle, reason)                                                                                 \
+    "{\"name\": \"" name "\", \"role\": \"r\", \"state\": \"s\", \"obstacle_code\": \"" obstacle "\", "                \
+    "\"reason_code\": \"" reason "\"}"
+
+static void explain_advises(void **state)
+{
+    struct fixture *f = *state;
+
+    serve(f, CLUSTER, STATE);
+    on(f, "GET", "/explain", 200,
+       "{\"scope\": \"demo\", \"summary\": \"no leader\", \"members\": ["
+       BARRED("n1", "not_running", "start_failed") ", " BARRED("n2", "unreachable", "start_failed") ", "
+       BARRED("n3", "quorum_votes", "not_eligible") ", " BARRED("n4", "newer", "newer") "]}", NULL);
+    assert_run(f, 0, "", "explain",
+               "demo: no leader\n\nn1 (r, s)\n  what to do:  run `pgquorum logs` on that host\n\n"
+               "n2 (r, s)\n  what to do:  start its host and its agent; see docs/runbooks/node-down.md\n\n"
+               "n3 (r, s)\n  what to do:  start the other quorum standbys, or the former primary\n\nn4 (r, s)\n",
+               "");
+}
+
 #define FINDING_OF(code, level, member)                                                                                \
     "{\"code\": \"" code "\", \"level\": \"" level "\", \"member\": " member ", \"what\": \"what of " code "\", "      \
     "\"advice\": \"act\", \"runbook\": \"docs/page.md\"}"
@@ -2032,6 +2052,7 @@ int main(void)
         TEST(recover_doubts_half_an_answer),
         TEST(every_verb_is_explained),
         TEST(explained),
+        TEST(explain_advises),
         TEST(examined),
         TEST(connection_strings),
         TEST(connection_strings_of_a_standby_cluster),

@@ -74,7 +74,7 @@ static void texts_stay_text(void **state)
     assert_string_equal(f->advice, "use synchronous_mode with the present commit module. Without the module, in "
                                    "database d: ALTER SUBSCRIPTION a%s   SET "
                                    "(synchronous_commit = on)");
-    assert_string_equal(f->runbook, "docs/replication.md#subscriptions");
+    assert_string_equal(f->runbook, "docs/logical/slots.md#a-subscription-in-this-cluster");
     expect(t, "more_subscriptions_unsafe", "n0", FINDING_RISK, "2 more");
 }
 

@@ -338,7 +338,8 @@ static void test_takeover_needs_usable_data(void **state)
     (void)state;
     TAKEOVER(f.members[1].last_known.foreign_data = true, "n2");
     REMEDY((majority_lost(), p[1].obstacles = p[2].obstacles = OBSTACLE_BIT(OBSTACLE_WRONG_DATA)),
-           START("n0") REPAIR("n1, n2") "follow docs/recovery.md#4-no-member-has-usable-data (all commits that no "
+           START("n0") REPAIR("n1, n2") "follow docs/runbooks/recovery.md#no-member-has-usable-data "
+                                        "(all commits that no "
                                         "backup has, although n0 may still have them); ");
     healthy();
     f.pair = true;

@@ -43,7 +43,7 @@ data: {{ merge $own (.Values.initScripts | default dict) | toJson }}
 {{- if and $state.exists (not $before.cluster) (not (and .Release.IsInstall .Values.newSecret)) }}
 {{- fail (print "the Secret " .Release.Name " is missing, and the members' volumes would refuse a new one; put it back, "
     "or set existingSecret. If it is lost, " (ternary "uninstall the release and " "" .Release.IsUpgrade)
-    "install with newSecret=true; see docs/deploy.md#a-lost-or-leaked-secret") }}
+    "install with newSecret=true; see docs/layouts/containers.md#a-lost-or-leaked-secret") }}
 {{- end }}
 ---
 # The volumes are of no use without it, so `helm uninstall` leaves both.

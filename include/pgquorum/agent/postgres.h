@@ -68,7 +68,7 @@ struct slot_want {
     bool needs_backup; /* of a member that no WAL helps until it takes a base backup */
     bool logical;
     char database[NAME_LEN], plugin[NAME_LEN]; /* of a logical one */
-    bool awaited;      /* of a member whom consumers shall not get ahead of (PostgreSQL 17, docs/slots.md 5) */
+    bool awaited;      /* of a member whom consumers shall not get ahead of (PostgreSQL 17, docs/logical/slots.md 5) */
     uint64_t keep_max; /* declared: bytes of WAL that it may keep ... */
     bool keep_drop;    /* ... before it is made anew; else that is only told */
     bool automatic;    /* declared by a primary: only its consumer creates it */

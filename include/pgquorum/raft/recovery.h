@@ -9,7 +9,7 @@
 /* When a majority of the voters is gone for good, the cluster goes on from one Raft directory, or from a
  * backup of the replicated state, as a new generation with a single voter. Everybody else is of an older
  * generation from then on: refused by the new one, and stopped by what it hears. Only for an operator's
- * explicit word, and only while no agent uses the directory. docs/recovery.md. */
+ * explicit word, and only while no agent uses the directory. docs/runbooks/recovery.md. */
 
 struct recovery_self { /* the member with whom the cluster goes on */
     char name[NAME_LEN], raft_addr[ADDR_LEN];

@@ -1,5 +1,5 @@
 /* A site is a group of members that can be lost together, such as a data center. These functions read the members'
- * sites and the site mode from the replicated state (docs/sites.md). Pure. */
+ * sites and the site mode from the replicated state (docs/layouts/sites.md). Pure. */
 #ifndef PGQUORUM_SITES_H
 #define PGQUORUM_SITES_H
 

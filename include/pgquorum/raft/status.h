@@ -47,7 +47,7 @@ enum pg_role {
 const char *pg_role_text(enum pg_role role);
 
 /* Whether a slot would serve its consumer if this member became the primary now; the clauses are those of
- * docs/slots.md. On the wire: add at the end only. */
+ * docs/logical/slots.md. On the wire: add at the end only. */
 enum slot_condition {
     SLOT_FOREIGN,      /* nobody has declared it: it does not survive a failover */
     SLOT_READY,

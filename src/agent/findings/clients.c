@@ -211,7 +211,7 @@ static void add_unwatched(struct judgement *j, const char *name, const char *why
     f->level = FINDING_NOTE;
     snprintf(f->what, sizeof(f->what), "%s: failing applications are not watched: %s", name, why);
     snprintf(f->advice, sizeof(f->advice), "change that, or watch the applications' errors with another tool");
-    snprintf(f->runbook, sizeof(f->runbook), "docs/runbooks/application-fails.md#what-the-log-must-offer");
+    snprintf(f->runbook, sizeof(f->runbook), "docs/runbooks/application-fails.md#errors-are-not-counted");
 }
 
 static bool has_application(const struct application_watch *watch)

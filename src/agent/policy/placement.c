@@ -1,4 +1,4 @@
-/* What its site means for a member: whether it may lead, and from whom it streams (docs/sites.md). */
+/* What its site means for a member: whether it may lead, and from whom it streams (docs/layouts/sites.md). */
 
 #include "decide_private.h"
 #include "pgquorum/agent/policy/eligibility.h"

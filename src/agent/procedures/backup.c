@@ -302,7 +302,7 @@ static bool await_backup(struct procedure_call *c, const char *type)
         procedure_say(c, "The repository lacks files of the earlier backups, so this one is full; check its storage");
     if (backup_row_of(report.result).expiry_held) {
         procedure_say(c, "Nothing expires yet, because the repository has backups of another history; see "
-                         "docs/runbooks/second-writer.md#backups-expire-later");
+                         "docs/runbooks/backups.md#two-primaries-write-into-the-repository");
     }
     procedure_say(c, "Backup %s is complete, and its WAL has arrived in the repository (%" PRIu64 " MB stored)",
                   backup_row_of(report.result).label, (backup_row_of(report.result).stored + (1 << 20) - 1) >> 20);

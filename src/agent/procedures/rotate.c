@@ -221,7 +221,7 @@ static bool may_begin(struct procedure_call *c, const struct procedure_member *m
         return !needs_server || procedure_ready(c, m, NEED_WAL);
     procedure_say(c,
                   "Failed: `%s` cannot be rotated on member %s: %s. Nothing was changed; see "
-                  "docs/runbooks/rotation-by-hand.md",
+                  "docs/secure/leaked-secrets.md#rotating-by-hand",
                   rotation_parts[part], m->name, why);
     return procedure_end(c, PROCEDURE_FAILED, m->name);
 }

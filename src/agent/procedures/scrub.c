@@ -432,7 +432,7 @@ static void pass_without_checksums(struct procedure_call *c, const struct proced
 
     procedure_say(c,
                   "%s %s has no data checksums, so a scrub cannot tell whether it is damaged. "
-                  "`pg_checksums --enable` turns them on; see docs/scrub.md#data-checksums",
+                  "`pg_checksums --enable` turns them on; see docs/operate/scrub.md#data-checksums",
                   failed ? "Failed: member" : "Member", m->name);
     c->scrub.incomplete = c->scrub.incomplete || failed;
     json_object_set_new(c->scrub.read, m->name, json_false());

@@ -120,7 +120,8 @@ static void redo(struct procedure_call *c)
 
     /* A state that release 0.3.0 has stored can have a rotation of secrets after a rollback. */
     if (rotation != NULL && rotation->id > t->switched)
-        procedure_say(c, "%-7s that data has missed a rotation; see docs/runbooks/rotation-by-hand.md", "risk");
+        procedure_say(c, "%-7s that data has missed a rotation; see docs/secure/leaked-secrets.md#rotating-by-hand",
+                      "risk");
     procedure_say(c, "Returning to PostgreSQL %u on member %s", t->upgrade.other_major, t->keeper);
     c->step->transition = (struct transition_change){.action = TRANSITION_REDO, .epoch = c->view->state->lock.epoch};
     c->upgrade.rolled_back = false;

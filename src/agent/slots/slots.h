@@ -1,5 +1,5 @@
 /* The agent's state and calls for replication slots. The agent keeps slots for the members, and copies of the declared
- * slots on standbys, so that consumers can continue after a failover (docs/slots.md). */
+ * slots on standbys, so that consumers can continue after a failover (docs/logical/slots.md). */
 #ifndef PGQUORUM_AGENT_SLOTS_H
 #define PGQUORUM_AGENT_SLOTS_H
 

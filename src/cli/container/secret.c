@@ -99,7 +99,8 @@ int container_check_secret(struct container *c)
     return setup_fail(s, SETUP_FAILED,
                       "PGQUORUM_SECRET or PGQUORUM_SCOPE is not the one with which this volume's database was created. "
                       "The data is untouched: put the former value back. If the secret is lost, stop all members and "
-                      "run `pgquorum container new-secret` on each volume; see docs/deploy.md#a-lost-or-leaked-secret");
+                      "run `pgquorum container new-secret` on each volume; see "
+                      "docs/layouts/containers.md#a-lost-or-leaked-secret");
 }
 
 /* ---- the command ---- */

@@ -67,7 +67,8 @@ static int check_ownership(const struct cli *cli, const bool parts[ROTATION_PART
 
     if (container_file(cli) != NULL) {
         return cli_error(cli, "nothing was changed: the secrets follow from PGQUORUM_SECRET, with which a new or "
-                              "emptied volume joins. To replace it, see docs/runbooks/leaked-secrets.md#in-containers");
+                              "emptied volume joins. To replace it, see "
+                              "docs/layouts/containers.md#a-lost-or-leaked-secret");
     }
     for (unsigned part = 0; part < ROTATION_PARTS; part++) {
         const char *own = parts[part] ? document_text(cli->config->foreign, rotation_parts[part]) : NULL;
@@ -178,7 +179,7 @@ static int confirm(const struct cli *cli, const struct cluster *c, const bool pa
     /* We always warn, because we cannot see a standby cluster that uses no slot or is disconnected. */
     if (parts[PART_DATABASE] || parts[PART_AUTHORITY]) {
         cli_say(cli, "Warning: this cuts off any standby cluster that follows this one, until you give it the new "
-                     "roles and authority; see docs/standby-cluster.md#after-a-rotation");
+                     "roles and authority; see docs/layouts/standby-cluster.md#after-a-rotation");
     }
     if (parts[PART_AUTHORITY] && cli_flag(cli, "finish")) {
         cli_say(cli,

@@ -299,7 +299,7 @@ static void check_cron(struct import *im)
                 " AND (setting = $1 OR setting IN (SELECT datname FROM pg_database))",
                 im->name)) {
         db_fail(im->setup, "the database uses pg_cron, which this cluster does not run. Set it up as the manual's "
-                           "tasks/extensions.md shows, and repeat the command");
+                           "operate/extensions.md shows, and repeat the command");
     }
 }
 

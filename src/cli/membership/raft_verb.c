@@ -20,7 +20,7 @@
 /* raft inspect, backup, restore and reseed: on the Raft directory itself, without asking the agent.
  *
  * reseed: what this node's Raft directory holds is damaged, or of a cluster that went on without it. It is
- * moved aside, never deleted; started anew, the node is taken in under a new id (docs/membership.md). */
+ * moved aside, never deleted; started anew, the node is taken in under a new id (docs/operate/membership.md). */
 
 /* In this order: with any of them missing the agent refuses the rest, so a crash between leaves nothing that
  * could vote. Running this again moves the rest. */

@@ -14,7 +14,7 @@
 /* readdress: this node has another address (raft.self_addr, raft.bind_addr), or its members have (raft.partner_addrs).
  * A running agent takes them from its configuration file without a restart, and is followed until the membership has
  * them. Without one, as in a rack that moved, nothing has to be done to the Raft directory: the agents find each other
- * at their start where the files say (docs/membership.md), so this says whom the file does not find. */
+ * at their start where the files say (docs/operate/membership.md), so this says whom the file does not find. */
 
 enum { LOOK_EVERY_MS = 500, READDRESS_MS = 45000 };
 

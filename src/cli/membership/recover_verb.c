@@ -15,7 +15,7 @@
 #include <unistd.h>
 
 /* recover: a majority of the voters is gone for good, this survivor goes on alone and the others join it
- * (docs/recovery.md). Nothing is written before every other member was asked, and the operator has named
+ * (docs/runbooks/recovery.md). Nothing is written before every other member was asked, and the operator has named
  * those who are lost: nobody can tell from here a machine that is off from one that cannot be reached. */
 
 /* A backup is older than what it is to replace: its epochs and those of the clients that saw newer ones must not

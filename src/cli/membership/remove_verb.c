@@ -22,7 +22,7 @@ void removal_warn(const struct cli *cli, const struct cluster *c, const char *na
                       "authority. It can go on streaming, log in as a superuser and change every setting.");
     fprintf(cli->io.err, "Once it is removed, stop pgquorum%s there, and erase its disks before it leaves your "
                          "control. Run `pgquorum rotate` on a member to replace the secrets; see \"After removing a "
-                         "member\" in the manual's runbooks/leaked-secrets.md.\n",
+                         "member\" in the manual's secure/leaked-secrets.md.\n",
             witness ? "" : " and PostgreSQL");
     if (backup_configured(json_object_get(c->state, "config"), &b) && (!witness || strcmp(b.place, name) == 0))
         fprintf(cli->io.err, "It can also read new backups. Close their port (8432 by default) to it.%s%s%s\n",

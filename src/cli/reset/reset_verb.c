@@ -121,7 +121,7 @@ static void report(struct setup *s, const json_t *plan)
         }
     }
     if (json_given(plan, "standalone") != NULL) {
-        setup_say(s, "The database is stopped, in %s. To run it without pgquorum, see docs/tasks/leaving.md.",
+        setup_say(s, "The database is stopped, in %s. To run it without pgquorum, see docs/move/leaving.md.",
                   member_text(plan, "standalone"));
     }
     if (!member_flag(plan, "adopted"))

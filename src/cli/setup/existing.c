@@ -118,7 +118,7 @@ static int refuse_member(struct setup *s)
                       "If that cluster still has other members, bring this host back with `pgquorum join`; to move "
                       "from Patroni, use `pgquorum migrate`.\n"
                       "If they are all gone for good, leave the directory as it is, and repeat the command with "
-                      "--original-gone. See docs/recovery.md#only-a-data-directory-is-left",
+                      "--original-gone. See docs/runbooks/recovery.md#only-a-data-directory-is-left",
                       s->data_dir);
 }
 

@@ -1,4 +1,4 @@
-/* docs/settings.md has the rules and their reasons, and tests/bench/wal-size measures them. Each parameter here exists
+/* docs/reference/postgresql.md has the rules, and tests/bench/wal-size measures them. Each parameter here exists
  * in every supported version from the one that gets it, because a major upgrade refuses an unknown one. */
 
 #include "sizing.h"

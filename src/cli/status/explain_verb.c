@@ -1,3 +1,4 @@
+#include "advice.h"
 #include "cli/client/request.h"
 #include "cli/internal.h"
 
@@ -30,6 +31,15 @@ static void remedies_print(const struct cli *cli, const json_t *remedies)
     }
 }
 
+/* A reason is more specific than an obstacle, but that of an unreachable member is outdated. */
+static const char *member_advice(const json_t *member)
+{
+    const char *obstacle = member_text(member, "obstacle_code");
+    const char *advice = advice_for_reason(member_text(member, "reason_code"));
+
+    return advice != NULL && strcmp(obstacle, "unreachable") != 0 ? advice : advice_for_obstacle(obstacle);
+}
+
 /* For people: sentences instead of a wide table. */
 static void explain_print(const struct cli *cli, const struct cluster *c, const json_t *answer)
 {
@@ -48,6 +58,7 @@ static void explain_print(const struct cli *cli, const struct cluster *c, const 
     EACH_ITEM(members, member) {
         const json_t *may = json_object_get(member, "may_take_over");
         const char *reason = member_text(member, "reason");
+        const char *advice = member_advice(member);
 
         cli_say(cli, "\n%s (%s, %s)", member_text(member, "name"), member_text(member, "role"),
                 member_text(member, "state"));
@@ -61,6 +72,8 @@ static void explain_print(const struct cli *cli, const struct cluster *c, const 
             cli_say(cli, "  take over:   it could");
         else if (may != NULL)
             cli_say(cli, "  take over:   no: %s", member_text(member, "obstacle"));
+        if (advice != NULL)
+            cli_say(cli, "  what to do:  %s", advice);
         if (member_text(member, "if_lost")[0] != '\0')
             cli_say(cli, "  if lost now: %s", member_text(member, "if_lost"));
     }

@@ -44,7 +44,8 @@ static void say_notes(const struct cli *cli, const json_t *slots)
             cli_say(cli, "%s keeps more WAL than its keep_max: start its consumer, or %s.", name,
                     member_flag(slot, "automatic") ? "drop the slot" : "remove it from `slots`");
         if (json_is_true(json_object_get(slot, "consumer_missing")))
-            cli_say(cli, "%s has had no consumer since the last promotion: see docs/runbooks/slot-consumer.md.", name);
+            cli_say(cli, "%s has had no consumer since the last promotion: see "
+                         "docs/runbooks/slot-gap.md#a-consumer-has-stopped.", name);
         if (member_is(slot, "wal_status", "extended"))
             cli_say(cli, "%s keeps more WAL than max_wal_size: its consumer has stopped or is too slow.", name);
         if (member_is(slot, "wal_status", "unreserved"))
@@ -54,7 +55,7 @@ static void say_notes(const struct cli *cli, const json_t *slots)
                     member_is(slot, "type", "logical") ? "" : " It will be recreated.");
         if (member_flag(slot, "lost"))
             cli_say(cli, "%s is still declared, but pgquorum does not create a logical slot twice: see "
-                         "docs/runbooks/slot-undeclared.md.", name);
+                         "docs/runbooks/slot-gap.md#a-slot-is-not-declared.", name);
         else if (gap != NULL && member_is(gap, "from", member_text(gap, "to")))
             cli_say(cli, "%s has a new generation since %s: %s.", name, member_text(slot, "since"), member_text(gap, "reason"));
         else if (gap != NULL)

@@ -3,7 +3,7 @@
 
 #include <string.h>
 
-/* DELETE /members/NAME: put a member out (docs/membership.md). A synchronous standby is let go first: the primary does
+/* DELETE /members/NAME: put a member out (docs/operate/membership.md). A synchronous standby is let go first: the primary does
  * that, and the command line asks it. Answered when the Raft membership is without the member: 200; when that takes
  * longer than the waiting below: 202, it goes on by itself. */
 

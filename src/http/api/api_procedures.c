@@ -2,7 +2,7 @@
  * kept in the Raft log.
  *
  * GET /procedures, POST /procedures {"kind", "arguments"}, PATCH /procedures/ID {"request"} and DELETE /procedures/ID
- * (docs/procedures.md). */
+ * (docs/operate/settings.md#procedures). */
 
 #include "http/internal.h"
 #include "pgquorum/agent/agent.h"

@@ -5,7 +5,7 @@
 #include <string.h>
 
 /* POST /replace {"old": NAME, "new": NAME}, DELETE /replace: the order that one member takes the place of
- * another, and its end (docs/membership.md). Answered when the order is recorded; the Raft leader carries it
+ * another, and its end (docs/operate/membership.md). Answered when the order is recorded; the Raft leader carries it
  * out, /cluster shows how far it is. */
 
 struct replace_op {

@@ -9,7 +9,7 @@
 #include <string.h>
 
 /* GET /slots: every declared replication slot on every member, and whether a failover now would be safe for its
- * consumer (docs/slots.md). */
+ * consumer (docs/logical/slots.md). */
 
 static bool may_lead(const struct ha_view *view, const struct agent_member *m)
 {

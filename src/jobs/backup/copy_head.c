@@ -382,6 +382,6 @@ uint32_t archived_head(struct archive *a)
         json_array_append_new(c->rivals, describe(a, (uint32_t)json_integer_value(head)));
     copy_fail(c, "the repository has several histories, as when a second site or a clone of a machine has written into "
                  "it. Name the timeline that your applications have used, with --timeline "
-                 "(docs/runbooks/second-writer.md#which-history-is-restored)");
+                 "(docs/runbooks/backups.md#which-history-is-restored)");
     return 0;
 }

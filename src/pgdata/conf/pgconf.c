@@ -526,7 +526,7 @@ json_t *pgconf_parameters(const struct pgconf_in *in, struct buf *warnings)
         rv |= put_default(out, "hot_standby_feedback", "on");
         rv |= put_default(out, "wal_receiver_status_interval", "1s");
     }
-    if (in->logical_slots) { /* the primary keeps rows of its catalogs for the copies (docs/slots.md, 4) */
+    if (in->logical_slots) { /* the primary keeps rows of its catalogs for the copies (docs/logical/slots.md, 4) */
         rv |= put(out, "hot_standby_feedback", in->no_feedback ? "off" : "on");
         rv |= put_default(out, "wal_receiver_status_interval", "1s");
         if (in->major >= 17 && !in->no_slot_sync)

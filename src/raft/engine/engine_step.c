@@ -488,7 +488,7 @@ void engine_step_failed(struct engine *e, const char *what, int rv)
         engine_fail(
             e, ERR_CORRUPT,
             "%s: a committed entry of this node differs from the Raft leader's. Its Raft directory is damaged or came "
-            "from elsewhere: stop the node and see docs/recovery.md",
+            "from elsewhere: stop the node and see docs/runbooks/node-down.md#reseed-a-member",
             what);
     else
         engine_fail(e, rv == RAFT_NOMEM ? ERR_NOMEM : ERR_CORRUPT, "%s: %s", what,

@@ -5,7 +5,7 @@
 
 /* The next change of the Raft membership, or none: what the replicated records wish (who is a member, in
  * which role, who was removed) against the membership as it is. One server at a time. Pure; the Raft
- * leader asks it after every event and hands the change to the engine. docs/membership.md. */
+ * leader asks it after every event and hands the change to the engine. docs/operate/membership.md. */
 
 struct membership_peer { /* what the Raft leader knows of another server */
     uint64_t id;

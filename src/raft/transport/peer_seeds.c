@@ -5,7 +5,7 @@
 
 /* Where members may answer besides the addresses of the set: what the configuration file says. When a rack has
  * moved, nobody is where the membership knows him; two who meet through a seed know each other by their ids,
- * and the membership follows (docs/membership.md). A seed's link has no peer until its hello names a member
+ * and the membership follows (docs/operate/membership.md). A seed's link has no peer until its hello names a member
  * that is missing, or who is of another generation of this cluster: after a recovery the files still name those
  * without whom it was made. Anybody else who answers there is left alone. */
 

@@ -554,7 +554,7 @@ def test_scheduled_jobs_arrive_turned_off(make_cluster):
         old.start("shared_preload_libraries=pg_cron", "cron.database_name=shop")
         query(old.dsn(dbname="shop"), "CREATE EXTENSION pg_cron; GRANT USAGE ON SCHEMA cron TO shop",
               "SELECT cron.schedule('tidy', '0 0 31 2 *', 'CALL tidy()')")
-        assert "tasks/extensions.md" in refusal(node, uri(old))
+        assert "operate/extensions.md" in refusal(node, uri(old))
         cluster.cli("edit-config", "--force", "-p", "shared_preload_libraries=pg_cron",
                     "-p", "cron.use_background_workers=on")
         cluster.cli("restart", node.name, "--force")

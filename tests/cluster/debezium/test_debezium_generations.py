@@ -66,7 +66,7 @@ def wait_lost(cluster, consumers):
 
 
 def resynchronize(cluster, writers, consumers):
-    """As tasks/debezium.md says, while the application writes."""
+    """As logical/debezium.md says, while the application writes."""
     with writers:
         for consumer in consumers:
             consumer.stop()

@@ -1,4 +1,4 @@
-"""What docs/tasks/debezium.md says about heartbeats and snapshots, on one host."""
+"""What docs/logical/debezium.md says about heartbeats and snapshots, on one host."""
 
 from concurrent.futures import ThreadPoolExecutor
 

@@ -1,5 +1,5 @@
 """When no member can start, the steps that `explain` prints lead to a primary with the rows (L29). They are those of
-sections 3 and 4 of docs/recovery.md, and of docs/upgrade/major.md#upgrading-by-hand."""
+the last sections of docs/runbooks/recovery.md, and of docs/upgrade/major.md#upgrading-by-hand."""
 
 import os
 import shlex
@@ -137,7 +137,7 @@ def test_every_raft_directory_is_lost_and_then_an_upgrade_by_hand(make_cluster):
     for node in cluster.nodes:
         node.start()
     for node in cluster.nodes:
-        assert "recovery.md#3-every-raft-directory-is-lost" in advised(node, "rebuild")["rebuild"]["command"]
+        assert "recovery.md#every-raft-directory-is-lost" in advised(node, "rebuild")["rebuild"]["command"]
     assert [node for node in cluster.nodes if not os.path.exists(f"{node.data}/standby.signal")] == [primary]
     for node in cluster.nodes:
         node.stop()

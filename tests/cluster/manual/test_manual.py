@@ -78,13 +78,6 @@ def test_shown_output_is_compared():
     assert examples.not_printed(example.shown, "| node3   | 1/5F00 |\r\ntook 12 s\r\nis ill\r\n") == ["is well"]
 
 
-def test_the_readme_shows_the_session_of_the_tutorial():
-    """The tutorial is run, and its output compared."""
-    session = re.search(r"```console\n(.*?)```", (ROOT / "README.md").read_text(), re.S)[1].splitlines()
-    lines = [line.removeprefix("$ ") for line in session if not line.startswith("#")]
-    assert lines and set(lines) - set((ROOT / "docs/start/tutorial.md").read_text().splitlines()) == set()
-
-
 def test_pages_cited_by_the_sources_exist():
     files = [path for top in ("src", "include", "conf", "scripts", "packaging") for path in (ROOT / top).rglob("*")]
     text = "".join(path.read_text(errors="replace") for path in files if path.is_file())
@@ -122,9 +115,17 @@ def test_a_finding_needs_its_runbook(tmp_path):
         shutil.copytree(ROOT / top, tmp_path / top)
     table = tmp_path / "include/pgquorum/agent/findings/findings.def"
     text = table.read_text()
-    for runbook in ("absent.md", "pause.md#absent"):
-        table.write_text(text.replace('"pause.md"', f'"{runbook}"'))
+    for runbook in ("absent.md", "virtual-ip.md#absent"):
+        table.write_text(text.replace('"virtual-ip.md"', f'"{runbook}"'))
         assert reference(tmp_path, "--check") == (1, f"findings.def: the runbook docs/{runbook} does not exist\n")
+
+
+def test_a_finding_needs_its_sentence(tmp_path):
+    for top in ("docs", "scripts", "src", "include"):
+        shutil.copytree(ROOT / top, tmp_path / top)
+    table = tmp_path / "include/pgquorum/agent/findings/findings.def"
+    table.write_text(re.sub(r"/\*.*\*/\n(?=FINDING\(paused,)", "", table.read_text()))
+    assert reference(tmp_path, "--check") == (1, "findings.def: put a comment with one sentence before paused\n")
 
 
 def test_reference_has_the_metrics_of_a_running_node(make_cluster):

@@ -1,4 +1,4 @@
-"""Runs the examples of docs/tasks/larger-disk.md. A bind mount stands for the disk, and the lab for systemd."""
+"""Runs the examples of docs/operate/larger-disk.md. A bind mount stands for the disk, and the lab for systemd."""
 
 import os
 from pathlib import Path
@@ -13,7 +13,7 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0 or bool(isolation.obstacle()),
 
 
 def test_every_member_moves_under_load(cluster):
-    stop, copy, start, remove = (example.commands for example in examples("tasks/larger-disk.md"))
+    stop, copy, start, remove = (example.commands for example in examples("operate/larger-disk.md"))
     assert "systemctl stop pgquorum" in stop and "systemctl start pgquorum" in start
 
     def run_on(node, commands):

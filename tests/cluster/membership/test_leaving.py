@@ -1,4 +1,4 @@
-"""Runs the examples of docs/tasks/leaving.md."""
+"""Runs the examples of docs/move/leaving.md."""
 
 import re
 import shutil
@@ -28,7 +28,7 @@ def test_plain_postgresql_serves_the_same_clients(host, rotated):
     certificate = host.psql(CERTIFICATE)
     stop_agent(host)
 
-    dissolve, start = (example.commands.replace("sudo ", "") for example in examples("tasks/leaving.md"))
+    dissolve, start = (example.commands.replace("sudo ", "") for example in examples("move/leaving.md"))
     code, screen = host.on_terminal(*dissolve.split()[1:], answers={"Reset db1?": "y"})
     assert code == 0 and "arning" not in screen, screen
     for moved in (*FILE.parent.glob("reset-*"), *Path("/var/lib/pgquorum").iterdir()):

@@ -301,7 +301,7 @@ def test_a_site_is_reverted_after_a_takeover(make_cluster):
 
 
 def recreate(stale, real):
-    """As recovery.md says. After a crash, WAL that is too short starts a base backup automatically."""
+    """As node-down.md says. After a crash, WAL that is too short starts a base backup automatically."""
     seen_everywhere(real, "commits_kept", "wrong", stale)
     wait_for(lambda: stale.rest("/patroni")[1]["pgquorum"]["reason_code"] == "diverged"
              or real.cluster.members(real)[stale.name]["state"] == "streaming", "it to rejoin, or to rule out a rewind")

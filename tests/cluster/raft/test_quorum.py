@@ -65,7 +65,7 @@ def test_cold_start_without_one(durable, dead):
 
 
 def test_raft_directories_made_anew(make_cluster):
-    """What docs/recovery.md says of a lost Raft directory: the group is formed anew around the data."""
+    """What docs/runbooks/recovery.md says of a lost Raft directory: the group is formed anew around the data."""
     cluster = make_cluster()
     cluster.start()
     leader = cluster.wait_healthy()

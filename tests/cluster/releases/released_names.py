@@ -55,10 +55,10 @@ def table_names():
     yield from (("route", f"GET /{path}") for path in re.findall(r'"/?([\w-]*)"', health))
     findings = Path(ROOT, "include/pgquorum/agent/findings/findings.def").read_text()
     yield from (("finding", code) for code in re.findall(r"^FINDING\((\w+),", findings, re.M))
-    tables = [(kind, reference[f"{kind}s"]()) for kind in ("route", "metric", "obstacle")]
-    tables += [("reason", table) for table in reference["reason_tables"]().values()]
-    for kind, table in tables:
-        yield from ((kind, row[0].strip("`")) for row in table.rows)
+    for kind in ("route", "metric"):
+        yield from ((kind, row[0].strip("`")) for row in reference[f"{kind}s"]().rows)
+    for kind in ("obstacle", "reason"):
+        yield from ((kind, code) for code in reference[f"{kind}s"]())
 
 
 def variable_names(program):

@@ -201,7 +201,7 @@ def test_a_standby_stays_synchronous_if_its_base_backups_are_used_up(make_cluste
 
 
 def repair_from_a_copy(damaged, clean):
-    """The way out in docs/runbooks/not-rejoining.md, "It refuses to rejoin"."""
+    """The way out in docs/runbooks/not-streaming.md#it-refuses-to-rejoin."""
     cluster = damaged.cluster
     copy = Path(cluster.directory, "copy")
     run(["cp", "--archive", clean.data, copy])

@@ -1,6 +1,9 @@
 """`pgquorum join --read-replica`."""
 
+from pathlib import Path
 from typing import Any
+
+import yaml
 
 from lab.features.findings import in_doctor
 from lab.host import Host, init_cluster, token, voters
@@ -29,3 +32,19 @@ def test_a_read_replica_only_serves_reads(make_cluster: Any) -> None:
     assert replica.name not in primary.value("SHOW synchronous_standby_names")
     replica.stop()
     assert reader_port() == standby.pg_port
+
+
+def test_a_read_replica_becomes_a_full_member(make_cluster: Any) -> None:
+    """As docs/operate/membership.md#read-replicas says."""
+    cluster = with_long_lease(init_cluster(make_cluster, size=2))
+    primary = cluster.nodes[0]
+    replica = Host(cluster, "reports")
+    replica.join(token(primary, "create")["token"], "--read-replica")
+    file = Path(replica.config_path)
+    configuration = yaml.safe_load(file.read_text())
+    del configuration["raft"]["voter"], configuration["tags"]["nofailover"], configuration["tags"]["nosync"]
+    file.write_text(yaml.safe_dump(configuration))
+    replica.stop()
+    replica.start()
+    wait_for(lambda: replica.name in voters(primary), "its vote")
+    wait_for(lambda: cluster.members(primary)[replica.name]["role"] == "quorum_standby", "a quorum standby")

@@ -1,4 +1,4 @@
-"""`init` sizes PostgreSQL for its host, and `join` tells whether another host fits (docs/settings.md).
+"""`init` sizes PostgreSQL for its host, and `join` tells whether another host fits (docs/reference/postgresql.md).
 
 The disks are file systems in memory, whose size costs nothing until it is used."""
 

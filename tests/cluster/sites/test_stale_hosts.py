@@ -141,7 +141,7 @@ def test_two_primaries_meet(make_cluster):
 
     reseed(first)
     seen_everywhere(second, "commits_kept", "wrong", first)
-    wait_reason(first, "diverged")  # as recovery.md says: pg_rewind cannot tell the two timelines apart
+    wait_reason(first, "diverged")  # as node-down.md says: pg_rewind cannot tell the two timelines apart
     cluster.cli("reinit", "--force", first.name, node=second)
     assert rescue(first, second) == [-2, 1]
     cluster.wait_caught_up()

@@ -20,11 +20,12 @@ from lab.processes import environment, freeze, popen_user, run, wait_for
 CODE = "foreign_standby"
 PROMISE = "no acknowledged write is lost"
 QUORUM = {"synchronous_mode": "quorum"}
-RUNBOOK = Path(ROOT, "docs/runbooks/foreign-standby.md")
+RUNBOOK = Path(ROOT, "docs/runbooks/no-successor.md")
 
 
 def runbook(language):
-    return re.search(f"```{language}\n(.*?)\n```", RUNBOOK.read_text(encoding="utf-8"), re.S)[1]
+    section = RUNBOOK.read_text(encoding="utf-8").split("## Another client has a member's name")[1]
+    return re.search(f"```{language}\n(.*?)\n```", section, re.S)[1]
 
 
 def senders(primary):

@@ -1,4 +1,4 @@
-"""The boxes of docs/appliance.md: hosts with systemd that boot one read-only image. Each has 512 MB of memory, two
+"""The boxes of docs/layouts/appliance.md: hosts with systemd that boot one read-only image. Each has 512 MB of memory, two
 small disks that lose what was not synced when its power is cut, and a clock of its own. Needs root."""
 
 import glob
@@ -37,7 +37,7 @@ MASKED = "timers.target getty.target systemd-logind.service e2scrub_reap.service
 
 
 def page(heading):
-    (example,) = [example for example in examples("appliance.md") if example.heading == heading]
+    (example,) = [example for example in examples("layouts/appliance.md") if example.heading == heading]
     return example.commands
 
 

@@ -1,4 +1,4 @@
-"""What a test can see of the boxes of docs/appliance.md without logging in."""
+"""What a test can see of the boxes of docs/layouts/appliance.md without logging in."""
 
 import json
 import urllib.request

@@ -1,4 +1,4 @@
-"""The real Debezium on a host of its own, set up as docs/tasks/debezium.md says, and the judge of what it delivers."""
+"""The real Debezium on a host of its own, set up as docs/logical/debezium.md says, and the judge of what it delivers."""
 
 import contextlib
 import json
@@ -212,7 +212,7 @@ class Debezium:
         """The stored offset, converted by the manual's command."""
         offset = self.offset()
         assert offset["messageType"] == "COMMIT", offset
-        conversion, = re.findall(r"^printf .*", Path(ROOT, "docs/tasks/debezium.md").read_text(), re.MULTILINE)
+        conversion, = re.findall(r"^printf .*", Path(ROOT, "docs/logical/debezium.md").read_text(), re.MULTILINE)
         return command("bash", "-c", f"n={offset['lsn_commit']}; {conversion}").strip()
 
     def wait_stored(self):

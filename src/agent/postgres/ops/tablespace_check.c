@@ -102,7 +102,7 @@ static void check_run(struct job *job)
             continue;
         job_error(job, ERR_BUSY,
                   "the tablespace in %s is missing, and another member %s tables there: mount its disk, or see "
-                  "docs/runbooks/members-differ.md#a-tablespace-is-missing",
+                  "docs/runbooks/no-successor.md#a-tablespace-is-missing",
                   readlink(link, location, sizeof(location) - 1) > 0 ? location : link,
                   tablespace_set_has(&check->required, TABLESPACE_EVERY) ? "may have" : "has");
         return;

@@ -51,7 +51,7 @@
     msg: >-
       No host that answered is a member, but {{ pgquorum_silent | join(', ') }} did not answer, or still has the
       data directory of one. Nothing was changed. Run the play on all hosts of the group {{ pgquorum_group }} at once;
-      for such data, see recovery.md in the manual.
+      for such data, see runbooks/recovery.md in the manual.
   when: pgquorum_members | length == 0 and pgquorum_silent | length > 0
 
 - name: Install

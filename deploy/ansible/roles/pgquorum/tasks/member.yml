@@ -49,7 +49,7 @@
 
 - name: Refuse members of different clusters
   ansible.builtin.fail:
-    msg: These hosts belong to different clusters. See runbooks/emptied-host.md in the manual.
+    msg: These hosts belong to different clusters. See runbooks/two-primaries.md#a-second-cluster in the manual.
   when: >-
     ansible_play_hosts | intersect(pgquorum_members) | map('extract', hostvars, ['pgquorum_ready', 'stdout'])
     | select('defined') | unique | list | length > 1

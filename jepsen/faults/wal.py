@@ -1,6 +1,7 @@
 """Faults of the init profile that damage acknowledged commits in the WAL of one member.
 
-They stay within docs/guarantees/safety.md: every damaged commit is on a second disk, and every host returns within boot_timeout.
+They stay within docs/guarantees/safety.md: every damaged commit is on a second disk, and every host returns
+within boot_timeout.
 Another fault could break either condition, so each has a round of its own. InitLab.wait_healthy() ends that round only
 when no member needs the damaged WAL any more.
 """

@@ -1,7 +1,8 @@
 """The operator of the production profile.
 
-An interrupted pg_rewind needs `reinit` once a member has used up auto_reinit_per_day (docs/guarantees/safety.md). A primary that
-loses its Raft directory in pause needs `failover --unfenced`. The operator takes these steps. Any other lasting request
+An interrupted pg_rewind needs `reinit` once a member has used up auto_reinit_per_day (docs/reference/repairs.md).
+A primary that loses its Raft directory in pause needs `failover --unfenced`. The operator takes these steps.
+Any other lasting request
 for `reinit` fails the run.
 """
 

@@ -95,8 +95,8 @@ class Loss(NamedTuple):
     excluded: frozenset = frozenset()  # the standbys that the owner has ruled out as a primary
 
     def excuse(self):
-        """Why docs/guarantees/safety.md promises no primary after this loss; None if it does. Its exception for a lowered
-        synchronous_commit is missing, because no owner in the life profile sets that."""
+        """Why docs/guarantees/safety.md promises no primary after this loss; None if it does. Its exception for a
+        lowered synchronous_commit is missing, because no owner in the life profile sets that."""
         if self.down:
             return "not every host was up"
         if not self.synchronous:

@@ -1,4 +1,7 @@
-"""pgquorum-container.service as shipped, on boxes that follow docs/layouts/appliance.md. test_ten_years.py is the long test."""
+"""pgquorum-container.service as shipped, on boxes that follow docs/layouts/appliance.md.
+
+test_ten_years.py is the long test.
+"""
 
 import re
 

@@ -1,4 +1,4 @@
-"""docs/operate/everyday.md as printed, on one cluster with a writer whose acknowledged rows are checked after each task."""
+"""docs/operate/everyday.md as printed, on one cluster whose acknowledged rows are checked after each task."""
 
 import datetime
 import re

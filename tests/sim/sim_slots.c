@@ -15,7 +15,7 @@ enum {
     CONFIRM_MS = 200,
     VACUUM_MS = 3000,
     FEEDBACK_MS = 1000, /* wal_receiver_status_interval */
-    UNPROVEN_MS = 15000, /* three looks, 5 s apart: "A second failover at once" in docs/internals/slots.md */
+    UNPROVEN_MS = 15000, /* three looks, 5 s apart: "A second failover at once" in src/agent/slots/README.md */
     IDLE_MS = 40000,    /* every fourth time so long the consumer confirms nothing */
     SNAPSHOT_RECORDS = 64, /* WAL records between two at which old rows are let go */
     TOLD_MS = 800, /* the longest pause between two looks at a slot; what is seen is told at once */

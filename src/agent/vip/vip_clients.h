@@ -1,4 +1,4 @@
-/* Frees the clients that still wait at the virtual IP for a host that is lost (docs/internals/virtual-ip.md).
+/* Frees the clients that still wait at the virtual IP for a host that is lost (src/agent/vip/README.md).
  *
  * The member that has the address tells the others which connections it has. The member that gets the address next
  * sends those connections tickle ACKs. Losing a list costs only that.

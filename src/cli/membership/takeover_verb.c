@@ -1,4 +1,5 @@
-/* `pgquorum takeover` makes a surviving member the primary after the cluster has lost its majority (docs/runbooks/recovery.md).
+/* `pgquorum takeover` makes a surviving member the primary after the cluster has lost its majority
+ * (docs/runbooks/recovery.md).
  * Unlike `recover`, it works with running agents. Commits may be lost, so this command chooses the best member, shows
  * the risk and gets the operator's confirmation. The agents do the rest, also if the command ends early. */
 

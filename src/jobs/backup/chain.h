@@ -3,7 +3,7 @@
  * A backup from a standby stores the standby's bytes under the primary's modification times. Its own WAL supplies the
  * pages that the standby had not written yet. A later backup that trusts those times refers to the same bytes, but its
  * recovery starts after that WAL, so it can lack rows. Such a backup is "doubtful" (S88). The argument is in
- * docs/internals/archive.md, "Incremental backups". */
+ * README.md, "Incremental backups". */
 #ifndef PGQUORUM_BACKUP_CHAIN_H
 #define PGQUORUM_BACKUP_CHAIN_H
 

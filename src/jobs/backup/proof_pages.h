@@ -1,4 +1,4 @@
-/* Whether the proof's copy has the pages that the cluster had (docs/internals/comparison.md#the-proofs-copy). */
+/* Whether the proof's copy has the pages that the cluster had (src/jobs/compare/README.md#the-restore-tests-copy). */
 #ifndef PGQUORUM_BACKUP_PROOF_PAGES_H
 #define PGQUORUM_BACKUP_PROOF_PAGES_H
 

@@ -1,4 +1,4 @@
-/* Finds out whether this member lacks files or pages that another member has (docs/internals/comparison.md). */
+/* Finds out whether this member lacks files or pages that another member has (src/jobs/compare/README.md). */
 #ifndef PGQUORUM_BACKUP_COMPARE_H
 #define PGQUORUM_BACKUP_COMPARE_H
 

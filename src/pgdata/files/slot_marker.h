@@ -1,4 +1,4 @@
-/* The marker file in a replication slot's own directory (docs/internals/slots.md). */
+/* The marker file in a replication slot's own directory (src/agent/slots/README.md). */
 #ifndef PGQUORUM_PGDATA_FILES_SLOT_MARKER_H
 #define PGQUORUM_PGDATA_FILES_SLOT_MARKER_H
 

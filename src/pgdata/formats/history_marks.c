@@ -1,5 +1,5 @@
 /* Writes and finds the mark that the first promotion after a takeover or a `recover` leaves in its history file. The
- * mark identifies the surviving timeline in an archive (docs/internals/archive.md, "The surviving history").
+ * mark identifies the surviving timeline in an archive (src/jobs/backup/README.md, "The surviving history").
  *
  * The mark is a comment line before the entry of the promotion. It names the new timeline, so that it counts in no
  * other history into which it may get copied. */

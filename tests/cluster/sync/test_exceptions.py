@@ -1,4 +1,4 @@
-"""The exceptions of docs/guarantees/safety.md that `init` can rule out, that `doctor` reports, or that a client can avoid."""
+"""The exceptions of docs/guarantees/safety.md that `init` can rule out, `doctor` reports, or a client can avoid."""
 
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing

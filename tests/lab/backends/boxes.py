@@ -1,5 +1,5 @@
-"""The boxes of docs/layouts/appliance.md: hosts with systemd that boot one read-only image. Each has 512 MB of memory, two
-small disks that lose what was not synced when its power is cut, and a clock of its own. Needs root."""
+"""The boxes of docs/layouts/appliance.md: hosts with systemd that boot one read-only image. Each has 512 MB of
+memory, two small disks that lose what was not synced when its power is cut, and a clock of its own. Needs root."""
 
 import glob
 import os

@@ -1,4 +1,4 @@
-"""The real Debezium on a host of its own, set up as docs/logical/debezium.md says, and the judge of what it delivers."""
+"""The real Debezium on a host of its own, set up as docs/logical/debezium.md says, and the judge of its output."""
 
 import contextlib
 import json

@@ -2,8 +2,7 @@
 
 An interrupted pg_rewind needs `reinit` once a member has used up auto_reinit_per_day (docs/reference/repairs.md).
 A primary that loses its Raft directory in pause needs `failover --unfenced`. The operator takes these steps.
-Any other lasting request
-for `reinit` fails the run.
+Any other lasting request for `reinit` fails the run.
 """
 
 import re

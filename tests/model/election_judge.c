@@ -88,7 +88,7 @@ static bool has_all_wal(const struct world *w, unsigned host)
     return lacking(w, host, w->served) == 0 && lacking(w, host, w->wanted) == 0;
 }
 
-/* elections.md lists the cases in which the cluster waits for its operator with all hosts up. */
+/* exceptions.md lists the cases in which the cluster waits for its operator with all hosts up. */
 static bool may_wait(const struct world *w)
 {
     return w->wanted.timeline != 0 || w->unsure || w->half_recorded;

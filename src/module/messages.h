@@ -33,7 +33,7 @@ struct __attribute__((packed)) change {
     char type;
     uint64_t start_lsn, wal_end_lsn, time;
     char kind, flags;
-    uint64_t commit_lsn, commit_end_lsn;
+    uint64_t commit_lsn, commit_end_lsn, commit_time;
 };
 
 /* A standby status update. */

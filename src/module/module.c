@@ -14,7 +14,7 @@
  *
  *   gate.c          lets the open transactions end before a planned stop
  *   stop_log.c      keeps the statements that a stop ends out of the log
- *   guard_slot.c    stops an import whose slot somebody has moved
+ *   guard_slot.c    stops an import whose slot was moved, or whose source or cluster was reverted
  *   alter_system.c  refuses a setting that only one member would have
  *   resume_stream.c lets a standby fetch only the WAL that it lacks
  *   omit_zeros.c    keeps the padding of a WAL segment off the network
@@ -53,8 +53,8 @@ static void on_transaction(unsigned event, void *unused)
         connected = true;
     }
     if (MyBgworkerEntry != NULL && event == ABI_XACT_EVENT_PRE_COMMIT) {
-        guard_slot_attach();
         hold_report_attach();
+        guard_slot_commit();
     }
     gate_event(event);
     hold_commit_event(event);

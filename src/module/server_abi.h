@@ -150,6 +150,8 @@ bool RecoveryInProgress(void);
 uint64_t GetXLogInsertRecPtr(void);
 uint64_t GetXLogReplayRecPtr(uint32_t *ret_timeline);
 void XLogFlush(uint64_t lsn);
+void replorigin_advance(uint16_t origin, uint64_t remote_lsn, uint64_t local_lsn, bool go_backward, bool wal_log);
+uint64_t replorigin_get_progress(uint16_t origin, bool flush);
 struct List *readTimeLineHistory(uint32_t timeline);
 bool tliInHistory(uint32_t timeline, struct List *history);
 uint64_t tliSwitchPoint(uint32_t timeline, struct List *history, uint32_t *ret_next);
@@ -177,6 +179,7 @@ extern int synchronous_commit, ParallelWorkerNumber, wal_segment_size;
 extern unsigned whereToSendOutput;
 extern bool am_walsender, am_db_walsender;
 extern unsigned MyDatabaseId;
+extern uint64_t XactLastRecEnd;
 extern struct MemoryContextData *CurrentMemoryContext, *ErrorContext;
 extern char *SyncRepStandbyNames, *application_name;
 extern struct Port *MyProcPort; /* it begins with the socket */

@@ -45,6 +45,13 @@
 #define MODULE_SLOT_START "pgquorum.import_slot_start"
 #define MODULE_SLOT_MODULUS 8
 #define MODULE_SLOT_MARK 5
+/* Two more settings of that role, which an import of 0.9.0 lacks: the IDs of replication origins, in each of which a
+ * module that sets MODULE_REVISION_PARAMETER keeps a number. When it stops the worker for good, it puts the reason in
+ * the place of the limit. */
+#define MODULE_SLOT_LIMIT "pgquorum.import_limit"
+#define MODULE_COMMIT_TIMES "pgquorum.import_times"
+#define MODULE_SOURCE_REVERTED 1
+#define MODULE_SLOT_MOVED 2
 
 /* The versions whose headers test_commit_module.py compares with server_abi.h. */
 #define MODULE_OLDEST_MAJOR 12

@@ -107,7 +107,7 @@ def test_declarations_match_the_real_headers(major, tmp_path):
                "replication/walreceiver replication/walsender_private storage/ipc storage/latch storage/pmsignal "
                "tcop/pquery tcop/tcopprot tcop/utility utils/guc utils/inval utils/memutils utils/pidfile "
                "utils/snapmgr utils/syscache utils/timestamp").split()
-    headers += ["executor/executor", "access/timeline"] + ["postmaster/interrupt"] * (major >= 13)
+    headers += ["executor/executor", "access/timeline", "replication/origin"] + ["postmaster/interrupt"] * (major >= 13)
     headers += ["access/xlogrecovery"] * (major >= 15)
     shared = (SOURCES / "server_abi.h").read_text().split("struct Latch;")[1].split("#ifndef POSTGRES_H")[0]
     declared = {*re.findall(r"^(?!extern)[\w *]+[ *](\w+)\(", shared, re.M),

@@ -80,3 +80,21 @@ enum import_state import_state(const struct import_facts *facts)
         return IMPORT_AT_WORK;
     return member_is(facts->record, "phase", IMPORT_PHASE_FINISHED) ? IMPORT_FINISHED : IMPORT_INTERRUPTED;
 }
+
+/* "farthest" is the last position that any worker has received, and "pioneer" the worker that has. */
+void imports_judge_progress(json_t *imports, const json_t *before)
+{
+    EACH_ITEM(imports, row) {
+        const json_t *former = json_find_named(before, member_text(row, "name"));
+        uint64_t farthest = member_count(former, "farthest"), pioneer = member_count(former, "pioneer");
+        uint64_t received = member_count(row, "received"), worker = member_count(row, "worker");
+
+        if (received > farthest || (worker != 0 && received == farthest && !member_flag(row, "busy"))) {
+            farthest = received;
+            pioneer = worker;
+        }
+        json_add(row, "farthest", json_integer((json_int_t)farthest));
+        json_add(row, "pioneer", json_integer((json_int_t)pioneer));
+        json_add_true(row, "steady", worker != 0 && worker == pioneer);
+    }
+}

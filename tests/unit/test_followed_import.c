@@ -113,6 +113,31 @@ static void test_the_other_phases_need_their_command(void **unused)
     assert_int_equal(import_state(&facts), IMPORT_AT_WORK);
 }
 
+/* Judges one answer of the agent's query, after those before it. */
+static bool is_steady(json_t **before, int worker, int received, bool busy)
+{
+    json_t *rows =
+        json_pack("[{s:s, s:i, s:i, s:b}]", "name", "a", "worker", worker, "received", received, "busy", busy);
+
+    imports_judge_progress(rows, *before);
+    json_replace(before, rows);
+    return member_flag(json_array_get(rows, 0), "steady");
+}
+
+static void test_a_worker_is_judged_by_its_progress(void **unused)
+{
+    json_auto_t *rows = NULL;
+
+    (void)unused;
+    assert_true(is_steady(&rows, 1, 100, true));
+    assert_true(is_steady(&rows, 1, 100, true)); /* a long transaction */
+    assert_false(is_steady(&rows, 0, 0, false));
+    assert_false(is_steady(&rows, 2, 90, false));
+    assert_false(is_steady(&rows, 2, 100, true)); /* the same transaction again */
+    assert_true(is_steady(&rows, 2, 101, true));
+    assert_true(is_steady(&rows, 3, 101, false)); /* a new worker beside an idle source */
+}
+
 #define TEST(name) cmocka_unit_test_setup_teardown(name, set_up, tear_down)
 
 int main(void)
@@ -120,7 +145,7 @@ int main(void)
     const struct CMUnitTest tests[] = {
         TEST(test_only_later_promotions_count),         TEST(test_a_promotion_that_may_have_lost_rows),
         TEST(test_a_promotion_without_its_record),      TEST(test_a_restored_copy_in_any_phase),
-        TEST(test_the_other_phases_need_their_command),
+        TEST(test_the_other_phases_need_their_command), TEST(test_a_worker_is_judged_by_its_progress),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

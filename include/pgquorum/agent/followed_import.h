@@ -55,4 +55,8 @@ const char *import_state_name(enum import_state state);
 /* It follows "the import of NAME". */
 const char *import_state_text(enum import_state state);
 
+/* Sets "steady" in each of `imports`, the agent's rows with "name", "worker", "received" and "busy". `before` has the
+ * rows of the last call. A worker that only receives again what an earlier one had is not steady, however old it is. */
+void imports_judge_progress(json_t *imports, const json_t *before);
+
 #endif

@@ -7,7 +7,7 @@
 #include "rules.h"
 
 enum {
-    STALL_GRACE_MS = 90000, /* a new worker counts as steady only after 30 seconds */
+    STALL_GRACE_MS = 90000, /* a new worker must first receive again what its predecessor had */
     ALARM_AFTER_S = 120,
 };
 

@@ -6,12 +6,14 @@
 #include "subscriptions.h"
 #include "agent/postgres/pg.h"
 #include "pgquorum/agent/followed_import.h"
+#include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/utf8.h"
 #include "pgquorum/config/default_mode.h"
 
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 enum { EVERY_MS = 5000, QUERY_MS = 5000 };
@@ -20,10 +22,13 @@ enum { EVERY_MS = 5000, QUERY_MS = 5000 };
 /* jobs/backup/copy_promote.c marks what it disables. A mark is removed once its subscription is enabled or dropped. */
 #define MARKS "pg_shdescription WHERE classoid = 'pg_subscription'::regclass"
 #define OLD_MARKS MARKS " AND objoid NOT IN (SELECT oid FROM pg_subscription WHERE NOT subenabled)"
-/* A worker that fails at some row is restarted every few seconds. An idle one hears from the source each minute. */
-#define IS_STEADY                                                                                    \
-    "EXISTS (SELECT FROM pg_stat_subscription JOIN pg_stat_activity USING (pid) WHERE subid = s.oid" \
-    " AND backend_start < now() - interval '30s' AND last_msg_receipt_time > now() - interval '2min')"
+/* The worker of the import `r`, unless it is deaf. An idle one hears from the source each minute. */
+#define OF_WORKER(value)                                                                                \
+    "(SELECT " value " FROM pg_stat_subscription JOIN pg_stat_activity USING (pid) WHERE subid = s.oid" \
+    " AND last_msg_receipt_time > now() - interval '2min' AND received_lsn IS NOT NULL LIMIT 1)"
+#define WORKER_COLUMNS \
+    OF_WORKER("pid")   \
+    " AS worker, " OF_WORKER("received_lsn - '0/0'") " AS received, " OF_WORKER("backend_xid IS NOT NULL") " AS busy"
 
 /* The limit keeps the answer within what a member's status carries. This session overrides the server's
  * synchronous_commit, so that is read from the files. An import counts as a subscription for as long as it has its
@@ -48,7 +53,7 @@ static const char query[] =
     "  WHERE NOT subenabled AND subname !~ " FOLLOW_PATTERN " AND s.oid IN (SELECT objoid FROM " MARKS ")"
     "  ORDER BY 2, 1 LIMIT 32) listed),"
     " EXISTS (SELECT FROM " OLD_MARKS "), " SQL_HAS_REMOTE_APPLY ","
-    " (SELECT json_agg(listed) FROM (SELECT record, attended, " IS_STEADY " AS steady" FOLLOWED_IMPORTS
+    " (SELECT json_agg(listed) FROM (SELECT rolname AS name, record, attended, " WORKER_COLUMNS FOLLOWED_IMPORTS
     "  ORDER BY rolname LIMIT 32) listed)";
 
 /* Takes ownership of `text`, which may be NULL. */
@@ -77,6 +82,16 @@ static void set_disabled(struct pg *pg, char *text)
     text_replace(&pg->facts.disabled_subscriptions, text);
 }
 
+/* Takes ownership of `text`, which may be NULL. */
+static void set_imports(struct pg *pg, char *text)
+{
+    json_auto_t *imports = json_from_text(text), *before = json_from_text(pg->facts.imports);
+
+    free(text);
+    imports_judge_progress(imports, before);
+    text_replace(&pg->facts.imports, json_dumps(imports, JSON_COMPACT));
+}
+
 static void answered(void *ctx, int err, const PGresult *res)
 {
     struct pg *pg = ctx;
@@ -87,7 +102,7 @@ static void answered(void *ctx, int err, const PGresult *res)
         utf8_sanitize(pg->facts.local_commits, strlen(pg->facts.local_commits));
         set_fact(pg, copy_value(res, 0));
         set_disabled(pg, copy_value(res, 2));
-        text_replace(&pg->facts.imports, copy_value(res, 5));
+        set_imports(pg, copy_value(res, 5));
         pg->facts.remote_apply = PQgetvalue(res, 0, 4)[0] == 't';
         pg->facts.commits_checked = true;
         pg->subscriptions.unmark = PQgetvalue(res, 0, 3)[0] == 't';

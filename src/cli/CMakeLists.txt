@@ -85,19 +85,22 @@ add_library(cli STATIC
   control/scrub_verb.c
   control/standby_verbs.c
   control/switchover.c
+  database/changes.c
   database/checks.c
+  database/clients.c
   database/cron.c
   database/database_verb.c
+  database/differences.c
   database/follow.c
   database/handover.c
   database/import.c
   database/lag.c
   database/load.c
-  database/lookalikes.c
   database/meanings.c
   database/omitted.c
   database/publisher.c
   database/record.c
+  database/rehearsal.c
   database/roles.c
   database/script.c
   database/slot.c
@@ -106,8 +109,8 @@ add_library(cli STATIC
   database/source_server.c
   database/stage.c
   database/subscription.c
+  database/tables.c
   database/tool.c
-  database/unchanged.c
   join/bucket_ca.c
   join/checks.c
   join/needs.c

@@ -155,6 +155,7 @@ def test_one_module_makes_the_blocking_logins():
         "cli/config/generate_running.c",  # reads the server's own settings
         "cli/control/restore_verb.c",  # has the settings that pg_dump gets
         "cli/database/source_server.c",  # may be a pooler, and is pinned afterwards
+        "cli/database/stage.c",  # reads the server's own settings
         "cli/status/query_verb.c",  # the user's session
     }
 

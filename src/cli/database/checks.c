@@ -257,9 +257,9 @@ void contents_choose_locale(struct import *im)
         json_add_text(contents->options, "locale_provider", "libc");
     need_locale(contents->locales, member_text(contents->options, "lc_collate"), "the database");
     need_locale(contents->locales, member_text(contents->options, "lc_ctype"), "the database");
-    EACH_PAIR(im->source.settings, name, value) {
-        if (starts_with(name, "lc_"))
-            need_locale(contents->locales, json_string_value(value), name);
+    EACH_PAIR(im->source.settings, name, setting) {
+        if (chosen == NULL && text_listed(SQL_WORDS("lc_monetary", "lc_numeric", "lc_time"), name))
+            need_locale(contents->locales, member_text(setting, "value"), name);
     }
 }
 
@@ -386,5 +386,51 @@ void check_limits(struct import *im)
                    "some settings are lower here:\n%sIf the application needs one, raise it with `sudo "
                    "pgquorum edit-config -p NAME=VALUE`",
                    buf_cstr(&lower));
+    }
+}
+
+/* ---- constraints ---- */
+
+/* The dump's functions that a CHECK constraint calls. The last column is a table that the body seems to read, or a
+ * function that it would not find. */
+static const char constraint_functions_sql[] =
+    "SELECT conname, p.oid::regprocedure, p.oid, lanname = 'sql' AND lacks_path,"
+    " (SELECT relname FROM regexp_matches(lower(prosrc), "
+    "'(?:from|join)[[:space:]]+(?:[^[:space:].]+[.])?\"?([[:alnum:]_]+)', 'g') m"
+    "  JOIN pg_class ON lower(relname) = m[1] AND relowner = proowner"
+    "  UNION ALL SELECT f.proname FROM regexp_matches(lower(prosrc), '[^.[:alnum:]_]([[:alnum:]_]+) *[(]', 'g') m"
+    "  JOIN pg_proc f ON f.proname = m[1] AND f.oid >= 16384 AND lacks_path AND NOT EXISTS ("
+    "  SELECT FROM pg_proc b WHERE b.proname = f.proname AND b.oid < 16384) LIMIT 1)"
+    " FROM pg_constraint c JOIN pg_depend ON classid = c.tableoid AND objid = c.oid"
+    " JOIN pg_proc p ON refclassid = p.tableoid AND refobjid = p.oid JOIN pg_language l ON l.oid = prolang,"
+    " LATERAL (SELECT (proconfig::text ~ 'search_path=') IS NOT TRUE) s (lacks_path)"
+    " WHERE contype = 'c' AND proowner = $1::regrole AND coninhcount = 0 ORDER BY 1";
+
+/* Rows are loaded and replicated with an empty search_path. The server can prove that an SQL function needs another. */
+void check_constraint_functions(struct import *im)
+{
+    result_auto *calls = DB_ROWS(&im->superuser, constraint_functions_sql, im->stage);
+
+    DB_RUN(&im->loader, "SELECT pg_catalog.set_config('search_path', '', false),"
+                        " pg_catalog.set_config('check_function_bodies', 'on', false)");
+    for (int i = 0; i < PQntuples(calls) && !db_failed(im->setup); i++) {
+        const char *constraint = PQgetvalue(calls, i, 0), *function = PQgetvalue(calls, i, 1);
+        bool is_provable = result_flag(calls, i, 3);
+        result_auto *valid =
+            is_provable ? DB_TRY(&im->loader, "SELECT pg_catalog.fmgr_sql_validator($1)", PQgetvalue(calls, i, 2))
+                        : NULL;
+
+        if (is_provable && !result_ok(valid)) {
+            db_fail(im->setup,
+                    "the constraint %s calls %s, which fails without a search_path, as it would for each row: %s. Run "
+                    "`ALTER FUNCTION %s SET search_path = public`, or with the schemas that it needs, at the source",
+                    constraint, function, SQL_ERROR(im->loader.conn), function);
+        } else if (!PQgetisnull(calls, i, 4)) {
+            setup_warn(
+                im->setup,
+                "the constraint %s calls %s, which seems to use %s. Tables are loaded in any order and without "
+                "a search_path, so the import may fail. Try it under another name before you stop the application",
+                constraint, function, PQgetvalue(calls, i, 4));
+        }
     }
 }

@@ -204,7 +204,7 @@ static const struct subcommand {
     const char *flag; /* that chooses this row, and not a later one of the same name */
 } subcommands[] = {
     {"create", "NAME", create, false, {"owner", "read-only-user", "locale", "encoding", "dry-run"}, NULL},
-    {"import", NULL, import_database, true, {"finish", "dbname"}, "finish"},
+    {"import", NULL, import_database, true, {"finish", "dbname", "check", "ignore-role"}, "finish"},
     {"import", NULL, import_database, true, {"cancel", "dbname", "force"}, "cancel"},
     {"import", "SOURCE", import_database, true, {IMPORT_OPTIONS}, NULL},
     {"list", NULL, list, false, {NULL}, NULL},
@@ -218,13 +218,14 @@ static int check_arguments(struct setup *s, const struct subcommand *chosen)
 
     EACH_OF(subcommands, LENGTH_OF(subcommands), other) {
         for (const char *const *option = other->options; *option != NULL; option++) {
+            bool is_flags_own = text_listed(SQL_WORDS("force", "ignore-role"), *option);
+
             if (!cli_flag(s->cli, *option) || text_listed(chosen->options, *option))
                 continue;
             if (chosen->flag != NULL)
                 return setup_fail(s, SETUP_USAGE, "--%s does not go with --%s", *option, chosen->flag);
-            if (same_text(*option, "force"))
-                return setup_fail(s, SETUP_USAGE, "--force is an option of `database import --cancel`");
-            return setup_fail(s, SETUP_USAGE, "--%s is an option of `database %s`", *option, other->name);
+            return setup_fail(s, SETUP_USAGE, "--%s is an option of `database %s%s%s`", *option, other->name,
+                              is_flags_own ? " --" : "", is_flags_own ? other->flag : "");
         }
     }
     EACH_OF(names, LENGTH_OF(names), flag) {

@@ -10,6 +10,7 @@
 #include "cli/setup/setup.h"
 #include "cli/wait.h"
 #include "os/blocking_sql.h"
+#include "os/clock.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
@@ -25,17 +26,23 @@ enum {
     POLL_MS = 20,
 };
 
-static const char *command_for(const struct import *im, const char *option, struct buf *out)
-{
-    append_shell_words(out, SQL_WORDS("sudo", "pgquorum", "database", "import", option, "--dbname", im->name));
-    return buf_cstr(out);
-}
-
-static void say_command(const struct import *im, const char *before, const char *option)
+void follow_say_command(const struct import *im, const char *before, const char *const *options)
 {
     buf_auto command = {.max = STATEMENT_MAX};
 
-    setup_say(im->setup, "%s\n    %s", before, command_for(im, option, &command));
+    append_shell_words(&command, SQL_WORDS("sudo", "pgquorum", "database", "import"));
+    append_shell_words(&command, options);
+    append_shell_words(&command, SQL_WORDS("--dbname", im->name));
+    if (!same_text(options[0], "--cancel")) {
+        EACH_KEY(im->ignored_roles, role)
+            append_shell_words(&command, SQL_WORDS("--ignore-role", role));
+    }
+    setup_say(im->setup, "%s\n    %s", before, buf_cstr(&command));
+}
+
+static void say_cancel(const struct import *im, const char *before)
+{
+    follow_say_command(im, before, SQL_WORDS("--cancel"));
 }
 
 /* ---- the beginning ---- */
@@ -73,10 +80,10 @@ void follow_report(struct import *im)
         setup_warn(s, "the subscription waits for no standby, so a failover voids this import. A switchover does not");
     setup_say(s,
               "The copy is loaded, and now follows the source. `pgquorum database list` shows its lag.\n"
-              "Change no definitions at the source meanwhile. It keeps WAL for the slot %s.",
+              "Change no columns at the source meanwhile. It keeps WAL for the slot %s.",
               im->follow.name);
-    say_command(im, "When the lag is small, stop the application, and run:", "--finish");
-    say_command(im, "To give up, and remove the slot:", "--cancel");
+    follow_say_command(im, "Before you stop the application, rehearse the end:", SQL_WORDS("--finish", "--check"));
+    say_cancel(im, "To give up, and remove the slot:");
 }
 
 /* ---- finding it ---- */
@@ -162,25 +169,55 @@ void follow_open(struct import *im)
                    im->stage, *setting);
     }
     stage_admit_loader(im);
+    meanings_enter(im);
     DB_RUN(&im->loader, "SELECT set_config('client_encoding', $1, false)", im->follow.encoding);
-    source_open_again(im, buf_cstr(&im->follow.conninfo));
+    source_open_again(im);
 }
 
-void follow_catch_up(struct import *im)
+static uint64_t mark(struct import *im)
 {
     uint64_t last_commit = subscription_last_commit(im);
     uint64_t marker = publisher_mark(im);
 
     if (marker < last_commit && !db_failed(im->setup)) {
-        db_fail(im->setup, "the source has lost commits that were imported, as it does when it is reverted to a "
-                           "snapshot");
+        db_fail(im->setup, SOURCE_WAS_REVERTED);
         im->follow.is_void = true;
     }
-    if (im->follow.marker == 0 && !db_failed(im->setup)) {
-        setup_say(im->setup, "Catching up with the source.");
-        im->follow.marker = marker;
-    }
-    subscription_await(im, marker);
+    return marker;
+}
+
+static json_t *read_transactions(struct import *im)
+{
+    result_auto *snapshot = DB_ROWS(&im->source.server, "SELECT txid_current_snapshot()");
+
+    return json_string(result_text(snapshot, 0, 0));
+}
+
+void follow_mark(struct import *im)
+{
+    im->follow.marker = mark(im);
+    json_replace(&im->follow.transactions, read_transactions(im));
+}
+
+bool follow_source_has_moved(struct import *im)
+{
+    json_auto_t *now = read_transactions(im);
+
+    return !json_equal(now, im->follow.transactions);
+}
+
+void follow_reach_marker(struct import *im)
+{
+    setup_say(im->setup, "Catching up with the source.");
+    subscription_await(im, im->follow.marker);
+}
+
+void follow_catch_up(struct import *im)
+{
+    uint64_t begun_ms = monotonic_ms();
+
+    subscription_await(im, mark(im));
+    im->follow.waited_ms += monotonic_ms() - begun_ms;
 }
 
 /* True also if the cluster has no other member that could take over. */
@@ -245,6 +282,12 @@ static bool open_home(struct import *im, struct db *home)
     return PQstatus(home->conn) == CONNECTION_OK && subscription_detach(im, home);
 }
 
+static void note_remains(struct import *im)
+{
+    json_add_text(im->setup->result, "remains_at_source", im->follow.name);
+    setup_say(im->setup, "The source still keeps WAL for the import's slot.");
+}
+
 /* Removes the import there and here. As long as the source has its slot, the record stays, and with it the alarm. This
  * works also after an error. */
 static bool remove_import(struct import *im, bool without_source)
@@ -253,14 +296,16 @@ static bool remove_import(struct import *im, bool without_source)
     bool is_detached = open_home(im, &home);
 
     if (im->follow.is_subscribed && !im->follow.is_restored && !publisher_remove(im)) {
-        publisher_say_remains(im);
+        note_remains(im);
+        if (cli_flag(im->setup->cli, "cancel"))
+            publisher_say_remains(im);
         if (!without_source)
             return false;
     }
     if (!is_detached || (home.conn != NULL && !subscription_drop(im, &home)))
         return false;
     db_close(&home);
-    return stage_drop(im, im->follow.name);
+    return slot_forget(im) && stage_drop(im, im->follow.name);
 }
 
 void follow_release_source(struct import *im)
@@ -268,12 +313,12 @@ void follow_release_source(struct import *im)
     assert(member_is(im->follow.record, "phase", IMPORT_PHASE_FINISHED));
     if (!standby_has_all(im)) {
         setup_warn(im->setup, "no standby has all of the database yet, so keep the source as it is");
-        publisher_say_remains(im);
+        note_remains(im);
     } else if (remove_import(im, false)) {
         im->follow.is_removed = true;
         return;
     }
-    say_command(im, "Later, this removes what is left of the import, and keeps the database:", "--cancel");
+    say_cancel(im, "Later, this removes what is left of the import, and keeps the database:");
 }
 
 void follow_cancel(struct import *im)
@@ -292,6 +337,7 @@ void follow_cancel(struct import *im)
     }
     if (im->follow.is_restored) {
         setup_say(s, "The source was not contacted, because its slot may serve the original cluster.");
+        note_remains(im);
         publisher_say_remains(im);
     }
     setup_say(s, "The import of %s is removed%s.", im->name, is_finished ? ". The database stays" : "");
@@ -305,7 +351,7 @@ void follow_give_up(struct import *im)
     if (remove_import(im, false))
         setup_say(im->setup, "Nothing was imported, and nothing remains at the source.");
     else
-        say_command(im, "Nothing was imported. Remove what is left with:", "--cancel");
+        say_cancel(im, "Nothing was imported. Remove what is left with:");
 }
 
 void follow_explain_failure(struct import *im)
@@ -315,16 +361,18 @@ void follow_explain_failure(struct import *im)
 
     if (im->follow.name[0] == '\0' || im->follow.is_removed)
         return;
+    if (im->follow.rehearses)
+        prospect = "--finish would refuse too, so leave the application running. To give up:";
     if (im->setup->changed) {
         prospect = "The last commit may have succeeded. If `pgquorum database list` shows the database, it is "
                    "complete; otherwise use the source. Then remove what is left of the import:";
     } else if (im->follow.is_void || !member_is(im->follow.record, "phase", IMPORT_PHASE_FOLLOWING)) {
-        prospect = "This import cannot be finished. The source has all its data, so start the application there again. "
+        prospect = "This import cannot be finished. The source has all its data, so run the application there. "
                    "Before you import again, remove this one:";
     }
     if (im->follow.state == IMPORT_FINISHED)
         prospect = "The database is complete. This removes only what is left of the import:";
     if (!im->follow.is_restored)
-        publisher_say_remains(im);
-    say_command(im, prospect, "--cancel");
+        note_remains(im);
+    say_cancel(im, prospect);
 }

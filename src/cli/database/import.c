@@ -1,6 +1,6 @@
 /* `pgquorum database import` copies one database from a server or a dump into the cluster. This file runs the steps in
- * order: first `preparing`, then `checking`, `importing` or `following`. --finish has `finishing`. import.h explains
- * the design. */
+ * order: first `preparing`, then `checking`, `importing` or `following`. --finish has `opening`, and then
+ * `finishing` or `rehearsing`. import.h explains the design. */
 #include "import.h"
 
 #include "cli/internal.h"
@@ -166,6 +166,7 @@ static void check_following(struct import *im)
     if (!im->follow.wanted)
         return;
     publisher_check(im);
+    slot_report_limits(im);
     omitted_report_size(im);
 }
 
@@ -193,14 +194,15 @@ static const import_step preparing[] = {
     meanings_compare,
     load_extensions,
     meanings_apply,
+    meanings_enter,
     prepare_following,
     NULL,
 };
 
 static const import_step checking[] = {
-    source_dump,         load_dump,    load_forced_security,
-    stage_close_to_code, handover_try, roles_foresee_hidden_rows,
-    stage_discard,       report_check, NULL,
+    source_dump,         load_dump,    check_constraint_functions, load_forced_security,
+    stage_close_to_code, handover_try, roles_foresee_hidden_rows,  stage_discard,
+    report_check,        NULL,
 };
 
 static const import_step importing[] = {
@@ -224,28 +226,39 @@ static const import_step importing[] = {
 
 /* The handover is tried here too, so that it is unlikely to fail when the application is stopped. */
 static const import_step following[] = {
-    roles_create, follow_await_agents, publisher_begin,     unchanged_remember,
+    roles_create, follow_await_agents, publisher_begin,     changes_remember,
     source_dump,  load_dump,           source_compare_rows, analyze,
-    handover_try, subscription_start,  follow_report,       NULL,
+    handover_try, slot_check,          subscription_start,  follow_report,
+    NULL,
+};
+
+static const import_step opening[] = {follow_take, follow_open, slot_check, subscription_resume, NULL};
+
+/* The application goes on writing, so the worker must have passed each change that was found. */
+static const import_step rehearsing[] = {
+    changes_find, changes_loosen, follow_catch_up, changes_bring, changes_end, rehearsal_report, NULL,
 };
 
 /* S322. A client may also come and go between two looks for clients. So all that was brought is read again, and the
- * subscription must get no row between the first and the second catch-up. */
+ * subscription must get no row between the marker and the last catch-up. */
 static const import_step finishing[] = {
-    follow_take,
-    follow_open,
-    slot_check,
-    unchanged_check_catalog,
-    subscription_resume,
-    publisher_refuse_clients,
-    follow_catch_up,
+    clients_refuse,
+    follow_mark,
+    changes_find,
+    changes_loosen,
+    follow_reach_marker,
     omitted_bring,
-    unchanged_check_definitions,
+    tables_compare,
+    changes_bring,
+    omitted_refresh_views,
     omitted_check_unchanged,
-    unchanged_check_catalog,
+    changes_check_none_since,
     follow_catch_up,
-    publisher_refuse_clients,
+    clients_refuse,
     subscription_stop,
+    changes_end,
+    subscription_clear,
+    omitted_set_sequences,
     cron_take_jobs,
     load_forced_security,
     stage_close_to_code,
@@ -285,6 +298,7 @@ static void import_close(struct import *im)
     json_decref(im->source.exclusions);
     json_decref(im->excluded_schemas);
     json_decref(im->excluded_extensions);
+    json_decref(im->ignored_roles);
     json_decref(im->contents.extension_schemas);
     json_decref(im->contents.settings);
     json_decref(im->contents.options);
@@ -304,7 +318,11 @@ static void import_close(struct import *im)
     json_decref(im->follow.catalog);
     json_decref(im->follow.triggers);
     json_decref(im->follow.sequences);
-    json_decref(im->follow.wrong_tables);
+    json_decref(im->follow.transactions);
+    json_decref(im->follow.statements);
+    json_decref(im->follow.catalog_now);
+    json_decref(im->follow.tables);
+    differences_free(&im->follow.differences);
     buf_close(&im->follow.conninfo);
 }
 
@@ -329,10 +347,13 @@ static void begin_import(struct import *im, const char *source, bool from_server
 
 static void end_import(struct import *im)
 {
-    bool finishes = cli_flag(im->setup->cli, "finish");
-
-    run_steps(im, finishes ? finishing : canceling);
-    if (finishes && db_failed(im->setup))
+    if (!cli_flag(im->setup->cli, "finish")) {
+        run_steps(im, canceling);
+        return;
+    }
+    run_steps(im, opening);
+    run_steps(im, im->follow.rehearses ? rehearsing : finishing);
+    if (db_failed(im->setup))
         follow_explain_failure(im);
 }
 
@@ -345,6 +366,7 @@ int import_database(struct setup *s, const struct cluster *c, const char *source
         .only_checks = cli_flag(s->cli, "check"),
         .excluded_schemas = read_names(s->cli, "exclude-schema"),
         .excluded_extensions = read_names(s->cli, "exclude-extension"),
+        .ignored_roles = read_names(s->cli, "ignore-role"),
         .source = {.fd = -1,
                    .server = {.setup = s, .purpose = "read the source"},
                    .row_counts = json_object(),
@@ -366,7 +388,10 @@ int import_database(struct setup *s, const struct cluster *c, const char *source
         .roles = json_object(),
         .left_out = {.max = STATEMENT_MAX},
         .left_for_cron = {.max = STATEMENT_MAX},
-        .follow = {.wanted = source == NULL || cli_flag(s->cli, "follow"), .conninfo.max = STATEMENT_MAX},
+        .follow = {.wanted = source == NULL || cli_flag(s->cli, "follow"),
+                   .rehearses = source == NULL && cli_flag(s->cli, "check"),
+                   .begun_ms = monotonic_ms(),
+                   .conninfo.max = STATEMENT_MAX},
     };
 
     if (read_jobs(&im) != 0)

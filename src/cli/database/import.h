@@ -8,9 +8,10 @@
  * --check takes the same steps without rows and without other roles than the loader, and then drops the stage.
  *
  * --follow dumps in the snapshot of a new slot at the source, and ends before the handover. A subscription then keeps
- * the stage's rows current, with no command running (followed_import.h). --finish restores the command's state, proves
- * that the stage equals the source, stops the subscription for good, and goes on with the handover. Until that stop it
- * can be refused and repeated.
+ * the stage's rows current, with no command running (followed_import.h). --finish restores the command's state, finds
+ * what replication has not sent, and brings that in one transaction of the loader. It then proves that the source has
+ * not changed meanwhile, stops the subscription for good, commits, and goes on with the handover. Until that stop it
+ * can be refused and repeated. --finish --check, the rehearsal, takes the same steps without rows, and rolls back.
  *
  * We read the SQL script ourselves, because psql would run its meta-commands. pg_restore loads only an archive's rows,
  * indexes and constraints.
@@ -18,6 +19,8 @@
  * Errors are recorded as db.h describes. Names in the JSON values below are bytes, and need not be UTF-8. */
 #ifndef PGQUORUM_CLI_DATABASE_IMPORT_H
 #define PGQUORUM_CLI_DATABASE_IMPORT_H
+
+#include "differences.h"
 
 #include "cli/client/statement.h"
 #include "cli/setup/application.h"
@@ -41,8 +44,10 @@
     "choose it with --source-dbname NAME"
 #define NO_SUPERUSER                                                                                      \
     "An import runs without a superuser's rights; see \"Objects that need a superuser\" in the manual's " \
-    "reference/imports.md"
+    "move/import.md"
 #define OTHER_TMPDIR "Name another place for temporary files with `sudo TMPDIR=DIRECTORY pgquorum ...`"
+#define SOURCE_WAS_REVERTED \
+    "the source has lost commits that were imported, as it does when it is reverted to a snapshot"
 #define SOURCE_WAS_WRITTEN "a client has written to the source meanwhile. Stop the application and its jobs"
 
 /* The tables and sequences whose contents pg_dump reads, as `c` in the schema `n`. $1 and $2 are the excluded schemas
@@ -113,14 +118,24 @@ struct follow {
     bool is_subscribed;               /* so the source may have the slot and the publication */
     bool is_restored, is_void, is_removed;
 
-    json_t *definitions, *catalog; /* of the source at the first copy; see unchanged.c */
+    bool rehearses;
+    bool has_slot;         /* this command has created it */
+    bool has_new_password; /* in `conninfo`, but not yet in the subscription */
+
+    json_t *definitions, *catalog; /* of the source at the first copy; see changes.c */
     json_t *triggers;              /* statements that turn them on again */
     char encoding[NAME_LEN];       /* of the dump's statements */
 
     uint64_t marker;      /* the source's WAL had no later commit of a client when --finish began */
-    json_t *sequences;    /* what omitted.c has brought */
-    json_t *wrong_tables; /* see lookalikes.c */
+    json_t *transactions; /* the source's snapshot just after that */
+    json_t *statements;   /* the source's definitions now, in the dump's order */
+    json_t *catalog_now;
+    struct differences differences; /* between `definitions` and `statements` */
+    json_t *tables;                 /* to be compared or copied; see tables.c */
+    bool is_bringing;               /* the loader is in the transaction that brings those two */
+    json_t *sequences;              /* what omitted.c has read */
     uint64_t rows_digest;
+    uint64_t begun_ms, waited_ms; /* of the command, and how long it has waited for the worker */
 };
 
 struct import {
@@ -133,6 +148,7 @@ struct import {
     char jobs[NUMBER_TEXT_LEN];
     bool only_checks;
     json_t *excluded_schemas, *excluded_extensions; /* as keys; true once the source is known to have it */
+    json_t *ignored_roles;                          /* as keys */
 
     char directory[PG_PATH_LEN]; /* for temporary files; "" none */
     int directory_lock;
@@ -249,13 +265,19 @@ const json_t *source_role(struct import *im, const char *name);
 
 bool source_is_server(const char *source);
 void source_open_server(struct import *im, const char *uri);
-/* Logs in for --finish, with the subscription's string. */
-void source_open_again(struct import *im, const char *conninfo);
+/* Logs in with the subscription's string, and asks for a new password if the source refuses that one. The caller checks
+ * PQstatus. `replication` is the value of that keyword. */
+PGconn *source_log_in_again(struct import *im, const char *replication);
+/* Opens source.server so, for --finish. */
+void source_open_again(struct import *im);
+/* Refuses any pooler, since its idle backends would count as clients at --finish. */
+void source_refuse_pooler(struct import *im);
 /* A further session with that string, but for one keyword's value. The caller checks PQstatus. */
 PGconn *source_connect(const char *conninfo, const char *keyword, const char *value);
 /* Runs a query whose parameters are those of DUMPED_RELATIONS. */
 PGresult *source_query(struct import *im, const char *sql);
-/* Begins the transaction of the dump, in a snapshot that another session has exported, or else in a new one. */
+/* Begins the transaction of the dump, in a snapshot that another session has exported, or else in a new one. It locks
+ * all tables, and fails if one was rewritten since the snapshot. */
 void source_begin_snapshot(struct import *im, const char *exported);
 /* Proves that the login can read everything that pg_dump will. */
 void source_check_rights(struct import *im);
@@ -267,6 +289,8 @@ struct table_summary {
 };
 /* Reads all rows, on either side. `table` is as COPY names it. */
 struct table_summary table_read(struct db *db, const char *table);
+/* The same, and sends the rows to `to` unless that is NULL, where a COPY FROM must await them. */
+struct table_summary table_send(struct db *db, const char *table, PGconn *to);
 void source_compare_rows(struct import *im);
 void source_warn_of_writes(struct import *im);
 
@@ -281,6 +305,8 @@ void check_members_locale(struct setup *s, const struct cluster *c, const char *
 void check_room(struct import *im);
 /* Names the source's limits that are lower here. */
 void check_limits(struct import *im);
+/* After a check has loaded the definitions: finds the functions that would fail once a constraint gets a row. */
+void check_constraint_functions(struct import *im);
 
 /* ---- meanings.c ---- */
 
@@ -292,6 +318,8 @@ void meanings_read_statement(struct import *im, const char *sql);
 void meanings_compare(struct import *im);
 /* Gives the loader's present and later sessions the database's values. */
 void meanings_apply(struct import *im);
+/* Opens the loader's session again, with those values in the place of our own. The programs inherit them from it. */
+void meanings_enter(struct import *im);
 
 /* ---- stage.c ---- */
 
@@ -299,6 +327,8 @@ void meanings_apply(struct import *im);
 void import_open_session(struct import *im, struct db *db, const char *database);
 /* Opens a session like `model` in `database`. `settings` has rows of a name and a value, with which it begins. */
 void import_open_again(struct db *db, const struct db *model, const char *database, const PGresult *settings);
+/* The same without our settings, to see the server's. */
+void import_open_unpinned(struct db *db, const struct db *model);
 /* Drops the databases and roles that interrupted imports have left. */
 void stage_remove_abandoned(struct import *im);
 /* Refuses a database of the wanted name that has objects. An empty one supplies the owner and the locale. */
@@ -328,6 +358,12 @@ void load_extensions(struct import *im);
 void load_dump(struct import *im);
 /* Loads what the tool prints, and returns the script's digest. */
 uint64_t load_script(struct import *im, struct tool tool, bool repeats);
+/* Runs, postpones or leaves out one statement without rows, as load_script would. */
+void load_one(struct import *im, const char *sql);
+/* Runs a statement as the loader, and records no error. While follow.is_bringing, a failure undoes only itself. */
+PGresult *load_try(struct import *im, const char *sql);
+/* Records the statement's error. Its detail may quote a row, so that goes only to the terminal. */
+void load_report_failure(struct import *im, const char *sql, const PGresult *result);
 /* Runs im->forced, when the loader need read no more rows. */
 void load_forced_security(struct import *im);
 /* Keeps a statement for the operator to review and run. */
@@ -394,12 +430,22 @@ void record_load_state(struct import *im);
 void publisher_check(struct import *im);
 /* Creates the publication and the slot, and begins the dump's transaction in the slot's snapshot. */
 void publisher_begin(struct import *im);
-void publisher_refuse_clients(struct import *im);
+/* Refuses a table whose rows would belong to other partitions here. */
+void publisher_check_partitions(struct import *im);
+/* Gives the source's timeline ID, as it begins the names of WAL files. */
+json_t *publisher_timeline(struct import *im);
 /* Gives a position that follows every earlier commit at the source, and that its WAL will pass. */
 uint64_t publisher_mark(struct import *im);
 /* Drops the slot and the publication, also after an error. */
 bool publisher_remove(struct import *im);
+/* Only for a --cancel that cannot reach the source: the statements end the import. */
 void publisher_say_remains(struct import *im);
+
+/* ---- clients.c ---- */
+
+void clients_refuse(struct import *im);
+/* For the rehearsal: prints those that must stop. */
+void clients_list(struct import *im);
 
 /* ---- slot.c ---- */
 
@@ -409,28 +455,63 @@ void slot_guard(struct import *im, const char *lsn);
 /* No row if the slot is lost, or was moved by somebody else. Otherwise it has the confirmed position, the lag in bytes
  * and in words, and whether the slot is in use. Its parameters are the slot's name and its guarded start, or "". */
 extern const char slot_sql[];
-/* Gives the confirmed position, or voids the import. */
-uint64_t slot_position(struct import *im);
+/* Voids the import if its slot is lost, or if the commit module has stopped its worker. */
 void slot_check(struct import *im);
+/* Why the module has stopped the worker of that import for good; NULL if it has not. */
+const char *slot_stop_reason(PGconn *primary, const char *name);
+/* Whether the module would have noticed a revert of either side. */
+bool slot_shows_reverts(struct import *im);
+void slot_report_limits(struct import *im);
+/* Drops what slot_guard has created here, also after an error. */
+bool slot_forget(struct import *im);
 
-/* ---- lookalikes.c ---- */
+/* ---- changes.c ---- */
 
-/* Of the tables that --finish compares. */
-uint64_t lookalikes_size(struct import *im);
-/* The names of those that differ. Call it after a catch-up. */
-json_t *lookalikes_find_wrong(struct import *im);
-
-/* ---- unchanged.c ---- */
+/* In follow.catalog. Its value is the publication's OID, its xmin, and the list of its rows in pg_publication_rel. */
+#define PUBLICATION_KEY "the import's publication"
 
 /* Call it in the dump's transaction. */
-void unchanged_remember(struct import *im);
-void unchanged_check_catalog(struct import *im);
-void unchanged_check_definitions(struct import *im);
+void changes_remember(struct import *im);
+/* Sets follow.differences and follow.tables, or refuses a change that cannot be brought. */
+void changes_find(struct import *im);
+/* Removes at once what the source no longer has, and what could keep the worker from applying its rows. */
+void changes_loosen(struct import *im);
+/* Begins the loader's transaction, if there is anything to bring, and brings it. A rehearsal brings no rows. */
+void changes_bring(struct import *im);
+/* Refuses if the source's definitions, or the rows that were compared or copied, have changed since changes_find. */
+void changes_check_none_since(struct import *im);
+/* Commits that transaction. A rehearsal rolls it back. */
+void changes_end(struct import *im);
+
+/* ---- tables.c ---- */
+
+/* Of the tables that --finish compares even if nothing has changed. */
+uint64_t tables_lookalikes_size(struct import *im);
+/* Sets follow.tables. `doubt` is a reason to compare all, or NULL. */
+void tables_choose(struct import *im, const char *doubt);
+/* Marks those that differ to be copied. Call it after a catch-up. */
+void tables_compare(struct import *im);
+void tables_clear(struct import *im);
+void tables_copy(struct import *im);
+void tables_check_unchanged(struct import *im);
+
+/* ---- rehearsal.c ---- */
+
+void rehearsal_report(struct import *im);
 
 /* ---- omitted.c ---- */
 
+struct omitted_sizes {
+    uint64_t unlogged, copied, refreshed; /* bytes; `copied` are extensions' tables and large objects */
+    uint64_t large_objects;
+};
+struct omitted_sizes omitted_sizes(struct import *im);
 void omitted_report_size(struct import *im);
+/* Reads the sequences, and brings large objects and the rows of extensions' tables. */
 void omitted_bring(struct import *im);
+void omitted_refresh_views(struct import *im);
+/* Outside a transaction, which would keep a lock for each. */
+void omitted_set_sequences(struct import *im);
 /* Reads the same at the source again, and refuses if it differs. */
 void omitted_check_unchanged(struct import *im);
 
@@ -439,13 +520,15 @@ void omitted_check_unchanged(struct import *im);
 /* Creates one that cannot run yet, which proves that the primary reaches the source. A check keeps none. */
 void subscription_prepare(struct import *im);
 void subscription_start(struct import *im);
-/* Enables it, if an interrupted --finish has left it disabled. */
+/* Gives it a new password, and enables it if an interrupted --finish has left it disabled. */
 void subscription_resume(struct import *im);
 void subscription_await(struct import *im, uint64_t lsn);
 /* Where the last commit with a row for us ends in the source's WAL; 0 if there was none. */
 uint64_t subscription_last_commit(struct import *im);
-/* Stops it for good, unless it has applied a commit after follow.marker. The triggers are then on again. */
+/* Stops it for good, unless it has applied a commit after follow.marker. */
 void subscription_stop(struct import *im);
+/* Then turns the triggers on again, and drops the saved state. */
+void subscription_clear(struct import *im);
 /* These work also after an error, and never contact the source. `home` is a session in the subscription's database. */
 bool subscription_detach(struct import *im, struct db *home);
 bool subscription_drop(struct import *im, struct db *home);
@@ -458,10 +541,18 @@ void follow_report(struct import *im);
 void follow_take(struct import *im);
 /* Refuses an import that cannot be finished, and restores its state and sessions. */
 void follow_open(struct import *im);
-/* Waits until all that the source has committed is applied. The first call sets follow.marker. */
+/* Sets follow.marker and follow.transactions. */
+void follow_mark(struct import *im);
+/* Whether any transaction has ended on the source's server since then. */
+bool follow_source_has_moved(struct import *im);
+/* Waits until all before that marker is applied. */
+void follow_reach_marker(struct import *im);
+/* The same for all that the source has committed by now. */
 void follow_catch_up(struct import *im);
 /* After the last commit: removes the slot, once a standby has the database. */
 void follow_release_source(struct import *im);
+/* Prints the text, and the command for this import with these options. */
+void follow_say_command(const struct import *im, const char *before, const char *const *options);
 void follow_report_end(struct import *im);
 void follow_cancel(struct import *im);
 /* After an error of --follow, and of --finish. */

@@ -23,8 +23,10 @@ static void add_lag(json_t *description, const json_t *import, struct buf *text)
         buf_printf(text, "cannot be finished, because its slot at the source is lost or was moved");
     } else {
         json_add(description, "lag_bytes", json_integer((json_int_t)result_number(slot, 0, 1)));
-        buf_printf(text, "is %s of WAL behind its source%s", result_text(slot, 0, 2),
-                   result_flag(slot, 0, 3) ? "" : ", and not connected to it");
+        buf_printf(text,
+                   "is %s of WAL behind its source%s. `pgquorum database import --finish --check` tells whether it can "
+                   "be finished",
+                   result_text(slot, 0, 2), result_flag(slot, 0, 3) ? "" : ", and not connected to it");
     }
 }
 
@@ -38,13 +40,18 @@ json_t *imports_describe(PGconn *primary, const struct cluster *c)
         enum import_state state = (enum import_state)member_count(each, "state");
         json_t *description = json_pack("{s:s, s:s, s:s}", "database", database, "slot", member_text(each, "name"),
                                         "state", import_state_name(state));
-        buf_auto text = {.max = CLI_TEXT_LEN};
+        const char *stopped = slot_stop_reason(primary, member_text(each, "name"));
+        buf_auto text = {.max = STATEMENT_MAX};
 
         buf_printf(&text, "The import of %s ", database);
-        if (state == IMPORT_FOLLOWING) /* S323 */
-            add_lag(description, each, &text);
-        else
+        if (state != IMPORT_FOLLOWING) { /* S323 */
             buf_printf(&text, "%s", import_state_text(state));
+        } else if (stopped != NULL) {
+            json_add_text(description, "state", "slot_lost");
+            buf_printf(&text, "cannot be finished, because %s", stopped);
+        } else {
+            add_lag(description, each, &text);
+        }
         buf_printf(&text, ".");
         json_add_text(description, "text", buf_cstr(&text));
         json_array_append_new(descriptions, description);

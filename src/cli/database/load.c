@@ -28,10 +28,13 @@ static bool has_state(const PGresult *result, const char *state)
     return same_text(PQresultErrorField(result, PG_DIAG_SQLSTATE), state);
 }
 
-static void report_failure(struct import *im, const char *sql, const PGresult *result)
+void load_report_failure(struct import *im, const char *sql, const PGresult *result)
 {
     const char *message = PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY);
+    const char *detail = PQresultErrorField(result, PG_DIAG_MESSAGE_DETAIL);
 
+    if (detail != NULL && !db_failed(im->setup))
+        setup_say(im->setup, "Detail of the error: %s", detail);
     db_fail(im->setup, "the dump fails at `%.*s`: %s%s", statement_shown_len(sql), sql,
             message != NULL ? message : PQerrorMessage(im->loader.conn),
             has_state(result, "42501") ? ". " NO_SUPERUSER : "");
@@ -54,6 +57,25 @@ static bool is_idle(const struct import *im)
     return PQtransactionStatus(im->loader.conn) == PQTRANS_IDLE;
 }
 
+static bool survives_errors(const struct import *im)
+{
+    return is_idle(im) || (im->follow.is_bringing && PQtransactionStatus(im->loader.conn) == PQTRANS_INTRANS);
+}
+
+PGresult *load_try(struct import *im, const char *sql)
+{
+    PGresult *result;
+
+    if (!im->follow.is_bringing)
+        return DB_TRY(&im->loader, sql);
+    DB_RUN(&im->loader, "SAVEPOINT statement");
+    result = DB_TRY(&im->loader, sql);
+    if (!result_ok(result))
+        DB_RUN(&im->loader, "ROLLBACK TO statement");
+    DB_RUN(&im->loader, "RELEASE statement");
+    return result;
+}
+
 /* For a GRANT or REVOKE without the right to it, the server only warns. */
 static void note_refusal(void *refused, const PGresult *notice)
 {
@@ -63,9 +85,10 @@ static void note_refusal(void *refused, const PGresult *notice)
 
 static bool run_if_allowed(struct import *im, const char *sql, bool may_fail)
 {
-    /* A right is missing, or an object, function, table or schema; a setting's value is invalid here; two roles of the
-     * source have become one, which can have an object only once. */
-    static const char *const tolerated[] = {"42501", "42704", "42883", "42P01", "3F000", "22023", "42710", NULL};
+    /* A right is missing, or an object, function, table or schema; a setting's value is invalid or unsupported
+     * here; two roles of the source have become one, which can have an object only once. */
+    static const char *const tolerated[] = {"42501", "42704", "42883", "42P01", "3F000",
+                                            "22023", "0A000", "42710", NULL};
     result_auto *result = NULL;
     bool refused = false;
     const char *state;
@@ -73,30 +96,32 @@ static bool run_if_allowed(struct import *im, const char *sql, bool may_fail)
     if (db_failed(im->setup))
         return true;
     PQsetNoticeReceiver(im->loader.conn, note_refusal, &refused);
-    result = DB_TRY(&im->loader, sql);
+    result = load_try(im, sql);
     PQsetNoticeReceiver(im->loader.conn, note_refusal, NULL);
     state = PQresultErrorField(result, PG_DIAG_SQLSTATE);
     if (may_fail && state != NULL && text_listed(tolerated, state))
         return false;
     if (!result_ok(result))
-        report_failure(im, sql, result);
+        load_report_failure(im, sql, result);
     return !refused;
 }
 
 bool load_if_allowed(struct import *im, const char *sql)
 {
-    return run_if_allowed(im, sql, is_idle(im));
+    return run_if_allowed(im, sql, survives_errors(im));
 }
 
 bool load_on_trial(struct import *im, const char *sql)
 {
     buf_auto renamed = {.max = STATEMENT_MAX};
-    bool idle = is_idle(im), allowed;
+    bool idle = is_idle(im), may_fail = survives_errors(im), allowed;
 
     statement_rename(sql, roles_map_to_loader, im, &renamed);
     DB_RUN(&im->loader, idle ? "BEGIN" : "SAVEPOINT trial");
-    allowed = run_if_allowed(im, buf_cstr(&renamed), idle);
+    allowed = run_if_allowed(im, buf_cstr(&renamed), may_fail);
     DB_RUN(&im->loader, idle ? "ROLLBACK" : "ROLLBACK TO trial");
+    if (!idle)
+        DB_RUN(&im->loader, "RELEASE trial");
     return allowed;
 }
 
@@ -104,8 +129,8 @@ bool load_on_trial(struct import *im, const char *sql)
  * (53100) does. */
 void leave_out_failed(struct import *im, const char *sql, const PGresult *result)
 {
-    if (!is_idle(im) || has_state(result, "53100") || db_failed(im->setup)) {
-        report_failure(im, sql, result);
+    if (!survives_errors(im) || has_state(result, "53100") || db_failed(im->setup)) {
+        load_report_failure(im, sql, result);
         return;
     }
     leave_out(im, sql);
@@ -147,13 +172,13 @@ static void handle_failure(struct script *script, const char *sql, const PGresul
     if (kind == STATEMENT_INDEX || kind == STATEMENT_REFRESH)
         leave_out_failed(im, sql, result);
     else
-        report_failure(im, sql, result);
+        load_report_failure(im, sql, result);
 }
 
 static void run_statement(struct script *script, const char *sql)
 {
     struct import *im = script->import;
-    result_auto *result = DB_TRY(&im->loader, sql);
+    result_auto *result = load_try(im, sql);
 
     if (PQresultStatus(result) == PGRES_COPY_IN) {
         PQclear(result);
@@ -364,6 +389,13 @@ static void load_statement(struct script *script, const char *sql)
             run_statement(script, sql);
         break;
     }
+}
+
+void load_one(struct import *im, const char *sql)
+{
+    assert(statement_kind(sql) != STATEMENT_ROWS);
+    if (!db_failed(im->setup))
+        load_statement(&(struct script){.import = im}, sql);
 }
 
 uint64_t load_script(struct import *im, struct tool tool, bool repeats)

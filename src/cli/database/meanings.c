@@ -1,5 +1,5 @@
-/* The settings that give a database's values their meaning, for `database import` (import.h). A dump has those of
- * ALTER DATABASE, but not those of the old server's postgresql.conf.
+/* The settings that an application relies on, for `database import` (import.h). A dump has those of ALTER DATABASE, but
+ * not those of the old server's postgresql.conf.
  *
  * The loader needs some of them while it computes indexes, generated columns and materialized views. They become
  * settings of its role, so that no superuser's session gets them. */
@@ -18,50 +18,62 @@
 
 #include <strings.h>
 
+/* These change results, so they are carried over even where the source has its default. With array_nulls off, the
+ * loader would misread the dump's rows. */
 static const struct meaning {
     const char *name;
     bool for_loader;
+    bool is_shown; /* as assumed, for a file */
 } meanings[] = {
-    {"TimeZone", true},
-    {"DateStyle", true},
-    {"IntervalStyle", true},
-    {"lc_monetary", true},
-    {"default_text_search_config", true},
-    {"timezone_abbreviations", false},
-    {"lc_numeric", false},
-    {"lc_time", false},
-    {"bytea_output", false},
-    {"array_nulls", false},
-    {"transform_null_equals", false},
+    {.name = "TimeZone", .for_loader = true, .is_shown = true},
+    {.name = "DateStyle", .for_loader = true, .is_shown = true},
+    {.name = "IntervalStyle", .for_loader = true, .is_shown = true},
+    {.name = "lc_monetary", .for_loader = true, .is_shown = true},
+    {.name = "default_text_search_config", .for_loader = true, .is_shown = true},
+    {.name = "timezone_abbreviations", .for_loader = true},
+    {.name = "lc_numeric", .for_loader = true},
+    {.name = "lc_time", .for_loader = true},
+    {.name = "bytea_output", .for_loader = true},
+    {.name = "extra_float_digits", .for_loader = true},
+    {.name = "xmlbinary", .for_loader = true},
+    {.name = "transform_null_equals", .for_loader = true},
+    {.name = "standard_conforming_strings", .for_loader = true},
+    {.name = "array_nulls"},
 };
+
+/* What an owner may set on a database, of the defaults for clients and for compatibility. The session must have English
+ * messages, as the categories are translated. The exceptions describe the old host, its clients or one transaction, or
+ * have stopped the writes for the move. */
+static const char carried_sql[] =
+    "SELECT name FROM pg_settings WHERE context = 'user'"
+    " AND category ~ '^(Client Connection Defaults|Version and Platform Compatibility)'"
+    " AND name !~ 'tablespace|_libraries$|^client_encoding$|^transaction_(isolation|read_only|deferrable)$'"
+    " AND name <> 'default_transaction_read_only'";
+/* The query has no operator, because the database's owner has chosen the source's search_path. */
+static const char settings_sql[] = "SELECT name, pg_catalog.current_setting(name), source FROM pg_catalog.pg_settings";
 
 static const struct meaning *find_meaning(const char *name)
 {
     return FIRST_OF(meanings, LENGTH_OF(meanings), each, strcasecmp(each->name, name) == 0);
 }
 
-/* The query has no operator, because the database's owner has chosen this session's search_path. */
-void meanings_read_source(struct import *im)
+/* Each setting's {value, source}, by its name. */
+static json_t *read_settings(struct db *db)
 {
-    static const char *const of_login[] = {"user", "database user", "client", NULL};
-    result_auto *all = DB_ROWS(&im->source.server, "SELECT name, setting, source FROM pg_catalog.pg_settings");
+    result_auto *all = DB_ROWS(db, settings_sql);
+    json_t *settings = json_object();
 
     for (int i = 0; i < PQntuples(all); i++) {
-        const char *name = PQgetvalue(all, i, 0), *value = PQgetvalue(all, i, 1);
-
-        if (find_meaning(name) == NULL)
-            continue;
-        if (text_listed(of_login, PQgetvalue(all, i, 2))) {
-            setup_warn(im->setup,
-                       "this login has its own %s, which hides the source's. If other roles rely on that, "
-                       "set it afterwards with ALTER DATABASE",
-                       name);
-        } else if (starts_with(name, "lc_") && cli_flag(im->setup->cli, "locale")) {
-            setup_warn(im->setup, "with --locale, the source's %s '%s' is not carried over", name, value);
-        } else {
-            json_add_text(im->source.settings, name, value);
-        }
+        json_add(settings, PQgetvalue(all, i, 0),
+                 json_pack("{s:o, s:s}", "value", json_string_nocheck(PQgetvalue(all, i, 1)), "source",
+                           PQgetvalue(all, i, 2)));
     }
+    return settings;
+}
+
+void meanings_read_source(struct import *im)
+{
+    json_replace(&im->source.settings, read_settings(&im->source.server));
 }
 
 void meanings_read_statement(struct import *im, const char *sql)
@@ -76,30 +88,75 @@ void meanings_read_statement(struct import *im, const char *sql)
         json_add_text(im->contents.settings, meaning->name, value);
 }
 
+/* In a file the items of search_path need no quotes, but in a statement each must be a value of its own. */
+static const char statement_sql[] =
+    "SELECT format('ALTER DATABASE %I SET %I TO %s;', $3::text, $1::text, CASE WHEN $1 <> 'search_path'"
+    " THEN quote_literal($2::text) ELSE (SELECT coalesce(string_agg(quote_literal(coalesce(replace(m[1], '\"\"', '\"'),"
+    "  lower(m[2] COLLATE \"C\"))), ', '), quote_literal(''))"
+    "  FROM regexp_matches($2, '\"((?:[^\"]|\"\")*)\"|([^\",[:space:]]+)', 'g') m) END)";
+
 static void carry_over(struct import *im, const char *name, const char *theirs, const char *ours)
 {
-    static const char form[] = "SELECT format('ALTER DATABASE %I SET %I TO %L;', user, $1::text, $2::text)";
-    result_auto *sql = DB_ROWS(&im->loader, form, name, theirs);
+    result_auto *sql = DB_ROWS(&im->superuser, statement_sql, name, theirs, im->stage);
 
     setup_say(im->setup, "    the database gets %s = '%s' as at the source; this cluster has '%s'", name, theirs, ours);
-    json_add_text(im->contents.settings, name, theirs);
+    if (find_meaning(name) != NULL)
+        json_add_text(im->contents.settings, name, theirs);
     json_array_append_new(im->postponed, json_string_nocheck(result_text(sql, 0, 0)));
 }
 
-void meanings_compare(struct import *im)
+static json_t *read_carried(struct import *im)
+{
+    result_auto *names = NULL;
+    json_t *carried = json_object();
+
+    DB_RUN(&im->superuser, "SET lc_messages = 'C'");
+    names = DB_ROWS(&im->superuser, carried_sql);
+    for (int i = 0; i < PQntuples(names); i++)
+        json_add_true(carried, PQgetvalue(names, i, 0), true);
+    return carried;
+}
+
+/* The other settings are only named, because a value may be a secret. */
+static void compare_with_source(struct import *im, const json_t *here)
+{
+    static const char *const of_login[] = {"user", "database user", "client", NULL};
+    json_auto_t *carried = read_carried(im);
+    buf_auto others = {.max = STATEMENT_MAX};
+
+    EACH_PAIR(im->source.settings, name, setting) {
+        const char *theirs = member_text(setting, "value"), *ours = member_text(json_object_get(here, name), "value");
+        bool is_own = text_listed(of_login, member_text(setting, "source")), may_carry = member_flag(carried, name);
+        bool is_changed = !member_is(setting, "source", "default") && !member_is(setting, "source", "override");
+
+        if (may_carry && is_own) {
+            setup_warn(im->setup,
+                       "this login has its own %s, which hides the source's. If other roles rely on that, "
+                       "set it afterwards with ALTER DATABASE",
+                       name);
+        } else if (is_own || same_text(theirs, ours) || member_is(setting, "source", "database")) {
+            continue; /* the dump has those of the database */
+        } else if (may_carry && starts_with(name, "lc_") && cli_flag(im->setup->cli, "locale")) {
+            setup_warn(im->setup, "with --locale, the source's %s '%s' is not carried over", name, theirs);
+        } else if (may_carry && (is_changed || find_meaning(name) != NULL)) {
+            carry_over(im, name, theirs, ours);
+        } else if (may_carry || is_changed) {
+            buf_printf(&others, "%s%s", others.len > 0 ? ", " : "", name);
+        }
+    }
+    if (others.len > 0)
+        setup_say(im->setup, "    these settings differ too, and are not carried over: %s", buf_cstr(&others));
+}
+
+static void say_assumed(struct import *im, const json_t *here)
 {
     buf_auto assumed = {.max = STATEMENT_MAX};
 
     EACH_OF(meanings, LENGTH_OF(meanings), meaning) {
-        result_auto *shown = DB_ROWS(&im->loader, "SELECT current_setting($1)", meaning->name);
-        const char *ours = result_text(shown, 0, 0), *theirs = member_text(im->source.settings, meaning->name);
-
-        if (db_failed(im->setup) || json_given(im->contents.settings, meaning->name) != NULL)
-            continue;
-        if (theirs[0] != '\0' && !same_text(theirs, ours))
-            carry_over(im, meaning->name, theirs, ours);
-        if (im->source.kind != SOURCE_SERVER && meaning->for_loader)
-            buf_printf(&assumed, "    %s = '%s'\n", meaning->name, ours);
+        if (meaning->is_shown && json_given(im->contents.settings, meaning->name) == NULL) {
+            buf_printf(&assumed, "    %s = '%s'\n", meaning->name,
+                       member_text(json_object_get(here, meaning->name), "value"));
+        }
     }
     if (assumed.len > 0) {
         setup_say(im->setup,
@@ -109,17 +166,49 @@ void meanings_compare(struct import *im)
     }
 }
 
-/* A value that this server refuses is reported at the handover, as a statement that was left out. */
+void meanings_compare(struct import *im)
+{
+    db_auto plain = {.setup = im->setup, .purpose = "read this cluster's settings"};
+    json_auto_t *here = NULL;
+
+    import_open_unpinned(&plain, &im->superuser);
+    here = read_settings(&plain);
+    if (db_failed(im->setup))
+        return;
+    if (im->source.kind == SOURCE_SERVER)
+        compare_with_source(im, here);
+    else
+        say_assumed(im, here);
+}
+
+/* A value that this server refuses is reported at the handover, as a statement that was left out. Once the
+ * dump runs, its own settings must stay, and only a text search configuration can have become valid. */
 void meanings_apply(struct import *im)
 {
     if (PQtransactionStatus(im->loader.conn) != PQTRANS_IDLE)
         return;
     EACH_PAIR(im->contents.settings, name, value) {
-        if (find_meaning(name)->for_loader) {
+        if (im->created_any ? same_text(name, "default_text_search_config") : find_meaning(name)->for_loader) {
             (void)DB_TRY_EXECUTE(&im->loader,
                                  ("SELECT pg_catalog.format('ALTER ROLE SESSION_USER SET %I TO %L', $1::text,"
                                   " pg_catalog.set_config($1, $2, false))"),
                                  name, json_string_value(value));
         }
     }
+}
+
+void meanings_enter(struct import *im)
+{
+    buf_auto names = {.max = STATEMENT_MAX};
+    result_auto *settings = NULL;
+
+    EACH_OF(meanings, LENGTH_OF(meanings), meaning)
+        buf_printf(&names, "%s ", meaning->name);
+    settings = DB_ROWS(&im->superuser,
+                       ("SELECT name, substr(setting, length(name) + 2) FROM pg_roles, unnest(rolconfig) setting,"
+                        " split_part(setting, '=', 1) name WHERE rolname = $1 AND name = ANY (string_to_array($2, ' '))"
+                        " UNION ALL SELECT 'synchronous_commit', 'off'"),
+                       im->stage, buf_cstr(&names));
+    if (PQntuples(settings) > 1)
+        import_open_again(&im->loader, &im->loader, im->stage, settings);
 }

@@ -1,6 +1,6 @@
 /* Brings what logical replication omits, for `database import --finish` (import.h): sequences, large objects, the rows
- * of unlogged tables and of extensions' tables, and materialized views. The loader does it, and may do it again after a
- * refusal. */
+ * of extensions' tables, and materialized views. The loader does it, and may do it again after a refusal. Unlogged
+ * tables are left to tables.c. */
 
 #include "import.h"
 
@@ -11,20 +11,34 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 
-#define OMITTED_TABLES DUMPED_RELATIONS " AND relkind = 'r' AND (relpersistence <> 'p' OR e.oid IS NOT NULL)"
+#define OMITTED_TABLES DUMPED_RELATIONS " AND relkind = 'r' AND e.oid IS NOT NULL"
+#define UNLOGGED_TABLES DUMPED_RELATIONS " AND relkind = 'r' AND relpersistence <> 'p' AND e.oid IS NULL"
 #define FILLED_VIEWS                                                                                      \
     " FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace WHERE relkind = 'm' AND relispopulated" \
     " AND nspname NOT IN (SELECT json_object_keys($1)) AND $2::json IS NOT NULL AND NOT EXISTS ("         \
     "  SELECT FROM pg_depend WHERE classid = c.tableoid AND objid = c.oid AND deptype = 'e')"
 
-void omitted_report_size(struct import *im)
+struct omitted_sizes omitted_sizes(struct import *im)
 {
     result_auto *sizes =
         source_query(im, "SELECT (SELECT coalesce(sum(pg_table_size(c.oid)), 0)" OMITTED_TABLES "),"
                          " (SELECT count(*) FROM pg_largeobject_metadata), pg_table_size('pg_largeobject'),"
-                         " (SELECT coalesce(sum(pg_total_relation_size(c.oid)), 0)" FILLED_VIEWS ")");
-    uint64_t copied = result_number(sizes, 0, 0) + (result_number(sizes, 0, 1) > 0 ? result_number(sizes, 0, 2) : 0);
-    uint64_t refreshed = result_number(sizes, 0, 3), compared = lookalikes_size(im);
+                         " (SELECT coalesce(sum(pg_total_relation_size(c.oid)), 0)" FILLED_VIEWS "),"
+                         " (SELECT coalesce(sum(pg_table_size(c.oid)), 0)" UNLOGGED_TABLES ")");
+    uint64_t large_objects = result_number(sizes, 0, 1);
+
+    return (struct omitted_sizes){
+        .unlogged = result_number(sizes, 0, 4),
+        .copied = result_number(sizes, 0, 0) + (large_objects > 0 ? result_number(sizes, 0, 2) : 0),
+        .refreshed = result_number(sizes, 0, 3),
+        .large_objects = large_objects,
+    };
+}
+
+void omitted_report_size(struct import *im)
+{
+    struct omitted_sizes sizes = omitted_sizes(im);
+    uint64_t copied = sizes.unlogged + sizes.copied, refreshed = sizes.refreshed, compared = tables_lookalikes_size(im);
 
     if (db_failed(im->setup))
         return;
@@ -34,7 +48,7 @@ void omitted_report_size(struct import *im)
     setup_say(im->setup,
               "While the application is stopped, --finish will copy %.1f MB (unlogged tables, extensions' "
               "tables and %s large object(s)), and refresh %.1f MB of materialized views.",
-              (double)copied / (1 << 20), result_text(sizes, 0, 1), (double)refreshed / (1 << 20));
+              (double)copied / (1 << 20), NUMBER_TEXT(sizes.large_objects), (double)refreshed / (1 << 20));
     if (compared > 0) {
         setup_say(im->setup,
                   "It will also compare %.1f MB of tables without a primary key, in which equal values may "
@@ -63,9 +77,8 @@ static json_t *read_sequences(struct import *im)
     return batches;
 }
 
-static void bring_sequences(struct import *im)
+void omitted_set_sequences(struct import *im)
 {
-    json_replace(&im->follow.sequences, read_sequences(im));
     EACH_ITEM(im->follow.sequences, batch) {
         DB_RUN(&im->loader,
                "SELECT count(setval(name::regclass, last_value, is_called))"
@@ -84,12 +97,6 @@ static json_t *choose_rows(struct import *im)
 
     for (int i = 0; i < PQntuples(tables); i++)
         json_array_append_new(options, json_string_nocheck(PQgetvalue(tables, i, 0)));
-    EACH_ITEM(im->follow.wrong_tables, table) {
-        buf_auto option = {.max = STATEMENT_MAX};
-
-        buf_printf(&option, "--table=%s", json_string_value(table));
-        json_array_append_new(options, json_string_nocheck(buf_cstr(&option)));
-    }
     if (json_array_size(options) > 0)
         return json_incref(options);
     if (DB_ANY(&im->source.server, "SELECT FROM pg_largeobject_metadata LIMIT 1"))
@@ -108,7 +115,7 @@ static const char clearing_sql[] =
     "SELECT format('DELETE FROM ONLY %s %s', c.oid::regclass, condition) FROM pg_extension,"
     "  unnest(extconfig, extcondition) e (relation, condition), pg_class c WHERE c.oid = relation AND relkind = 'r'"
     " UNION ALL SELECT format('DELETE FROM ONLY %s', oid::regclass) FROM pg_class WHERE relowner = $1::regrole"
-    "  AND relkind = 'r' AND (relpersistence = 'u' OR $2 AND relnamespace = to_regnamespace('cron'))"
+    "  AND relkind = 'r' AND $2 AND relnamespace = to_regnamespace('cron')"
     " UNION ALL SELECT format('SELECT lo_unlink(%s)', oid) FROM pg_largeobject_metadata";
 
 static void bring_rows(struct import *im)
@@ -120,8 +127,6 @@ static void bring_rows(struct import *im)
                " FROM pg_extension JOIN pg_class c ON c.oid = ANY (extconfig) WHERE relkind = 'r'",
                im->stage);
     DB_EXECUTE(&im->loader, clearing_sql, im->stage, im->cron_jobs != NULL ? "true" : "false");
-    EACH_ITEM(im->follow.wrong_tables, table)
-        DB_EXECUTE(&im->loader, "SELECT pg_catalog.concat('DELETE FROM ONLY ', $1::text)", json_string_value(table));
     if (options != NULL)
         im->follow.rows_digest = load_script(im, dump_rows(im, options), false);
 }
@@ -143,7 +148,7 @@ static json_t *refresh_round(struct import *im, const json_t *statements, bool i
     json_t *failed = json_array();
 
     EACH_ITEM(statements, sql) {
-        result_auto *result = db_failed(im->setup) ? NULL : DB_TRY(&im->loader, json_string_value(sql));
+        result_auto *result = db_failed(im->setup) ? NULL : load_try(im, json_string_value(sql));
 
         if (!result_ok(result) && is_last)
             leave_out_failed(im, json_string_value(sql), result);
@@ -155,7 +160,7 @@ static json_t *refresh_round(struct import *im, const json_t *statements, bool i
 
 /* One view may read another through a function, which no catalog shows. So all are emptied first. Reading an empty one
  * is an error, and that view is then tried again in the next round. */
-static void refresh_views(struct import *im)
+void omitted_refresh_views(struct import *im)
 {
     result_auto *filled = source_query(
         im, "SELECT format('REFRESH MATERIALIZED VIEW %s;', c.oid::regclass)" FILLED_VIEWS " ORDER BY c.oid");
@@ -178,10 +183,8 @@ static void refresh_views(struct import *im)
 void omitted_bring(struct import *im)
 {
     setup_say(im->setup, "Copying what replication omits.");
-    json_replace(&im->follow.wrong_tables, lookalikes_find_wrong(im));
-    bring_sequences(im);
+    json_replace(&im->follow.sequences, read_sequences(im));
     bring_rows(im);
-    refresh_views(im);
 }
 
 void omitted_check_unchanged(struct import *im)

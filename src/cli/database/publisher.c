@@ -7,7 +7,6 @@
 #include "import.h"
 
 #include "cli/internal.h"
-#include "cli/setup/account.h"
 #include "cli/setup/db.h"
 #include "cli/wait.h"
 #include "os/blocking_sql.h"
@@ -21,7 +20,6 @@
 
 enum {
     OLDEST_VERSION = 130000,
-    CLIENTS_END_MS = 3000,
     SLOT_DROP_MS = 30000,
     POLL_MS = 20,
 };
@@ -55,6 +53,7 @@ static void describe_login(struct import *im)
     PQconninfoOption *options = PQconninfo(conn);
     struct buf *out = &im->follow.conninfo;
     buf_auto settings = {.max = STATEMENT_MAX};
+    char pins[SESSION_OPTIONS_LEN];
 
     for (const PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++) {
         if (o->val == NULL || o->val[0] == '\0')
@@ -65,31 +64,19 @@ static void describe_login(struct import *im)
             conninfo_append(out, o->keyword, o->val);
     }
     PQconninfoFree(options);
-    buf_printf(&settings, "%s " EXACT_OUTPUT, PQoptions(conn) != NULL ? PQoptions(conn) : "");
+    session_options(SESSION_REPLICATION, (unsigned)PQserverVersion(conn) / 10000, EXACT_OUTPUT, pins);
+    buf_printf(&settings, "%s %s", PQoptions(conn) != NULL ? PQoptions(conn) : "", pins);
     conninfo_append(out, "options", buf_cstr(&settings));
     conninfo_append(out, "host", PQhost(conn));
     conninfo_append(out, "port", PQport(conn));
     conninfo_append(out, "password", PQpass(conn)[0] != '\0' ? PQpass(conn) : NULL);
 }
 
-/* NULL if this process cannot become the agent's user. */
-static PGconn *connect_again(struct import *im, const char *replication)
-{
-    account_auto scope = {0};
-    PGconn *conn;
-
-    if (!account_enter(im->setup, &scope))
-        return NULL;
-    conn = source_connect(buf_cstr(&im->follow.conninfo), "replication", replication);
-    PQclear(PQexec(conn, "SET search_path = pg_catalog; SET lock_timeout = 0; SET statement_timeout = 0"));
-    return conn;
-}
-
 static void open_for_replication(struct import *im, struct db *db)
 {
     if (db_failed(im->setup))
         return;
-    db_attach(db, connect_again(im, "database"));
+    db_attach(db, source_log_in_again(im, "database"));
     if (PQstatus(db->conn) != CONNECTION_OK) {
         db_fail(im->setup,
                 "cannot open a replication connection to the source: %s. The role needs the attribute "
@@ -104,7 +91,8 @@ static void open_for_replication(struct import *im, struct db *db)
 static const char obstacles_sql[] =
     "SELECT reason FROM (VALUES"
     " (pg_is_in_recovery(), 'it is a standby; name its primary'),"
-    " (current_setting('wal_level') <> 'logical', 'it needs wal_level = logical, and a restart'),"
+    " (current_setting('wal_level') <> 'logical' AND (current_setting('wal_level') <> 'replica'"
+    "  OR current_setting('server_version_num')::int < 190000), 'it needs wal_level = logical, and a restart'),"
     " ((SELECT count(*) FROM pg_replication_slots) >= current_setting('max_replication_slots')::int,"
     "  'it has no free replication slot; raise max_replication_slots'),"
     " (NOT has_database_privilege(current_database(), 'CREATE'),"
@@ -191,7 +179,7 @@ static void check_owners(struct import *im)
 
 /* An enum's hash is that of its OID, which is another here. So the copy puts a row into another partition than the one
  * that the source's changes name, and the worker would silently miss it. */
-static void check_partitions(struct import *im)
+void publisher_check_partitions(struct import *im)
 {
     result_auto *hashed = source_query(
         im, "SELECT partrelid::regclass FROM pg_partitioned_table JOIN pg_opclass o ON o.oid = ANY (partclass)"
@@ -206,6 +194,25 @@ static void check_partitions(struct import *im)
     }
 }
 
+/* CREATE SUBSCRIPTION locks all tables in one transaction, and does so only after the copy. */
+static void check_locks(struct import *im)
+{
+    result_auto *tables = source_query(im, "SELECT count(*)" PUBLISHED_TABLES);
+    result_auto *needed =
+        DB_ROWS(&im->control,
+                ("SELECT $1::bigint / sum(setting::int) + 1 FROM pg_settings WHERE name IN ('max_connections',"
+                 " 'autovacuum_max_workers', 'max_worker_processes', 'max_wal_senders', 'max_prepared_transactions')"
+                 " HAVING $1 > sum(setting::int) * current_setting('max_locks_per_transaction')::int"),
+                result_text(tables, 0, 0));
+
+    if (PQntuples(needed) > 0) {
+        db_fail(im->setup,
+                "a subscription must lock all %s tables at once, and this cluster has fewer locks. Run `sudo pgquorum "
+                "edit-config -p max_locks_per_transaction=%llu`, and then `sudo pgquorum restart --rolling --pending`",
+                result_text(tables, 0, 0), 2 * (unsigned long long)result_number(needed, 0, 0));
+    }
+}
+
 void publisher_check(struct import *im)
 {
     db_auto replication = {.setup = im->setup};
@@ -217,9 +224,11 @@ void publisher_check(struct import *im)
     if (PQntuples(obstacles) > 0)
         db_fail(im->setup, "the source cannot be followed: %s", result_text(obstacles, 0, 0));
     describe_login(im);
+    source_refuse_pooler(im);
     open_for_replication(im, &replication);
     check_owners(im);
-    check_partitions(im);
+    publisher_check_partitions(im);
+    check_locks(im);
     check_identities(im);
 }
 
@@ -260,6 +269,7 @@ static void create_slot(struct import *im)
         db_report(&replication);
     source_begin_snapshot(im, result_text(slot, 0, 2));
     slot_guard(im, result_text(slot, 0, 1));
+    im->follow.has_slot = true;
 }
 
 void publisher_begin(struct import *im)
@@ -272,32 +282,17 @@ void publisher_begin(struct import *im)
 
 /* ---- the end ---- */
 
-/* A session of another role shows little more than its user; autovacuum has none. A slot's consumer only reads, and so
- * does pg_cron's scheduler. */
-static const char clients_sql[] =
-    "SELECT format('the session %s of %I', pid, usename) FROM pg_stat_activity WHERE datname = current_database()"
-    " AND pid <> pg_backend_pid() AND usename IS NOT NULL AND application_name <> 'pg_cron scheduler'"
-    " AND pid NOT IN (SELECT active_pid FROM pg_replication_slots WHERE active)"
-    " UNION ALL SELECT format('the prepared transaction %L', gid) FROM pg_prepared_xacts"
-    " WHERE database = current_database()";
-
-/* The backend of a client that has just left, such as our pg_dump, may take a moment to end. */
-void publisher_refuse_clients(struct import *im)
+/* Not every provider has pg_walfile_name(). */
+json_t *publisher_timeline(struct import *im)
 {
-    struct wait wait = wait_begin(im->setup->cli, NULL, CLIENTS_END_MS, POLL_MS);
+    db_auto replication = {.setup = im->setup, .purpose = "identify the source"};
+    result_auto *system = NULL;
 
-    for (;;) {
-        result_auto *clients = DB_ROWS(&im->source.server, clients_sql);
-
-        if (PQntuples(clients) == 0)
-            return;
-        if (!wait_again(&wait)) {
-            db_fail(im->setup,
-                    "the source's database is still in use by %d client(s), such as %s. Stop the "
-                    "application, its jobs and its pooler",
-                    PQntuples(clients), result_text(clients, 0, 0));
-        }
-    }
+    open_for_replication(im, &replication);
+    system = db_failed(im->setup) ? NULL : PQexec(replication.conn, "IDENTIFY_SYSTEM");
+    if (!result_ok(system))
+        db_report(&replication);
+    return json_sprintf("%08X", (unsigned)result_number(system, 0, 1));
 }
 
 /* The commit of a transaction with an ID is written to the WAL, but no other consumer gets anything from it. */
@@ -336,7 +331,9 @@ bool publisher_remove(struct import *im)
     bool is_dropped;
 
     assert(!im->follow.is_restored); /* S323 */
-    db_attach(&db, connect_again(im, NULL));
+    db_attach(&db, source_log_in_again(im, NULL));
+    sql_pin(db.conn, SESSION_REPLICATION);
+    PQclear(PQexec(db.conn, "SET search_path = pg_catalog"));
     PQclear(PQexec(db.conn, "SET default_transaction_read_only = off; SET statement_timeout = " LOCK_TIMEOUT));
     PQclear(PQexec(db.conn, "SET ROLE NONE")); /* only the login itself may replicate */
     is_dropped = drop_slot(im, &db);
@@ -350,10 +347,8 @@ bool publisher_remove(struct import *im)
 
 void publisher_say_remains(struct import *im)
 {
-    json_add_text(im->setup->result, "remains_at_source", im->follow.name);
     setup_say(im->setup,
-              "The source still has the import's slot and publication. The slot keeps WAL there, until the "
-              "disk is full. To remove them by hand, run this in the source's database:\n"
+              "That can fill its disk. To remove the slot and the publication by hand, run this in its database:\n"
               "    SELECT pg_drop_replication_slot('%s');\n    DROP PUBLICATION %s;",
               im->follow.name, im->follow.name);
 }

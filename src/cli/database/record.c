@@ -189,6 +189,10 @@ static void copy_flag(json_t *saved, const char *key, bool *flag, bool saves)
         *flag = member_flag(saved, key);
 }
 
+/* 0.9.0 has this under "catalog". It must not finish an import whose triggers we have hidden (subscription.c), and
+ * refuses a state without that key. */
+#define CATALOG_KEY "fingerprints"
+
 /* Copies to or from `saved` all that the steps of `--finish` need of the earlier ones. */
 static void copy_state(struct import *im, json_t *saved, bool saves)
 {
@@ -206,7 +210,7 @@ static void copy_state(struct import *im, json_t *saved, bool saves)
     copy_value(saved, "roles", &im->roles, saves);
     copy_value(saved, "cron_jobs", &im->cron_jobs, saves);
     copy_value(saved, "definitions", &im->follow.definitions, saves);
-    copy_value(saved, "catalog", &im->follow.catalog, saves);
+    copy_value(saved, CATALOG_KEY, &im->follow.catalog, saves);
     copy_value(saved, "triggers", &im->follow.triggers, saves);
     if (saves)
         json_add(saved, "left_out", json_string_nocheck(buf_cstr(&im->left_out)));
@@ -226,7 +230,9 @@ void record_save_state(struct import *im)
     text = json_dumps(wide, JSON_ENSURE_ASCII | JSON_COMPACT);
     if (text == NULL)
         db_fail(im->setup, "%s", err_text(ERR_NOMEM));
-    DB_RUN(&im->superuser, "INSERT INTO " FOLLOW_SCHEMA ".state VALUES ($1)", text);
+    DB_RUN(&im->superuser,
+           "WITH former AS (DELETE FROM " FOLLOW_SCHEMA ".state) INSERT INTO " FOLLOW_SCHEMA ".state VALUES ($1)",
+           text);
 }
 
 void record_load_state(struct import *im)
@@ -235,7 +241,8 @@ void record_load_state(struct import *im)
     json_auto_t *wide = json_from_text(result_text(stored, 0, 0));
     json_auto_t *saved = recode(wide, false);
 
-    if (json_given(saved, "catalog") == NULL)
+    json_add(saved, CATALOG_KEY, json_incref(json_given(saved, "catalog")));
+    if (json_given(saved, CATALOG_KEY) == NULL)
         db_fail(im->setup, "the saved state of the import is missing or damaged");
     else
         copy_state(im, saved, false);

@@ -425,7 +425,7 @@ void roles_foresee_hidden_rows(struct import *im)
             setup_warn(im->setup,
                        "%s table(s) force row-level security, such as %s. If %s has views or SECURITY "
                        "DEFINER functions, they may silently see fewer rows here. The import will name "
-                       "them; see \"Row-level security\" in the manual's reference/imports.md",
+                       "them; see \"Row-level security\" in the manual's move/import.md",
                        result_text(tables, 0, 0), result_text(tables, 0, 1), name);
         }
     }

@@ -9,12 +9,14 @@
 #include "cli/setup/account.h"
 #include "cli/setup/db.h"
 #include "cli/setup/setup.h"
+#include "cli/wait.h"
 #include "os/blocking_sql.h"
 #include "os/fs.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/pgdata/pgparse.h"
 
 #include <inttypes.h>
 #include <stdio.h>
@@ -22,6 +24,13 @@
 #include <unistd.h>
 
 enum { DUMP_SHARE = 3 }; /* a compressed dump is seldom larger than a third of its database */
+
+enum {
+    BACKEND_END_MS = 3000,
+    POLL_MS = 20,
+};
+
+#define POOLER_REFUSED "--follow does not work through a pooler, and SOURCE is one. Name PostgreSQL's own host and port"
 
 bool source_is_server(const char *source)
 {
@@ -155,13 +164,73 @@ void source_open_server(struct import *im, const char *argument)
     im->source.bytes = result_number(size, 0, 0);
 }
 
-void source_open_again(struct import *im, const char *conninfo)
+static PGconn *connect_as_subscription(struct import *im, const char *replication)
+{
+    account_auto scope = {0};
+
+    if (!account_enter(im->setup, &scope))
+        return NULL;
+    return source_connect(buf_cstr(&im->follow.conninfo), "replication", replication);
+}
+
+static void replace_password(struct buf *conninfo, const char *password)
+{
+    PQconninfoOption *options = PQconninfoParse(buf_cstr(conninfo), NULL);
+
+    buf_clear(conninfo);
+    for (const PQconninfoOption *o = options; o != NULL && o->keyword != NULL; o++)
+        conninfo_append(conninfo, o->keyword, same_text(o->keyword, "password") ? password : o->val);
+    PQconninfoFree(options);
+}
+
+/* libpq shows no SQLSTATE of a login, and the message may be in any language. */
+PGconn *source_log_in_again(struct import *im, const char *replication)
+{
+    PGconn *conn = connect_as_subscription(im, replication);
+    bool is_first_login = im->source.server.conn == NULL && !cli_flag(im->setup->cli, "follow");
+    text_auto *password = NULL;
+
+    if (PQstatus(conn) == CONNECTION_OK || !PQconnectionUsedPassword(conn) || !is_first_login)
+        return conn;
+    setup_say(im->setup, "The source refuses the import's login: %s", SQL_ERROR(conn));
+    password = cli_ask_secret(im->setup->cli, "New password at the source: ", im->setup->cli->io.err);
+    if (password == NULL || password[0] == '\0')
+        return conn;
+    PQfinish(conn);
+    replace_password(&im->follow.conninfo, password);
+    im->follow.has_new_password = true;
+    return connect_as_subscription(im, replication);
+}
+
+void source_open_again(struct import *im)
 {
     im->source.kind = SOURCE_SERVER;
     if (db_failed(im->setup))
         return;
-    log_in(&im->source.server, conninfo, NULL);
+    db_attach(&im->source.server, source_log_in_again(im, NULL));
     prepare_session(im);
+}
+
+/* A proxy that only passes connections on has its own process IDs too, but its backends end with their clients. */
+void source_refuse_pooler(struct import *im)
+{
+    struct wait wait = wait_begin(im->setup->cli, NULL, BACKEND_END_MS, POLL_MS);
+    struct db *server = &im->source.server;
+    db_auto second = {.setup = im->setup, .purpose = "open a second connection to the source"};
+    uint64_t pid;
+
+    if (backend_of(server) == (uint64_t)PQbackendPID(server->conn) || db_failed(im->setup))
+        return;
+    db_attach(&second, connect_as_subscription(im, NULL));
+    if (PQstatus(second.conn) != CONNECTION_OK)
+        db_fail(im->setup, "%s. " POOLER_REFUSED, SQL_ERROR(second.conn));
+    pid = backend_of(&second);
+    db_close(&second);
+    wait_renew(&wait);
+    while (DB_ANY(server, "SELECT FROM pg_stat_activity WHERE pid = $1", NUMBER_TEXT(pid))) {
+        if (!wait_again(&wait))
+            db_fail(im->setup, POOLER_REFUSED);
+    }
 }
 
 /* A large object that is not ours fails with the server's own message. */
@@ -196,8 +265,13 @@ static uint64_t digest_row(const char *row)
     return (digest ^ digest >> 32) * UINT64_C(0x9e3779b97f4a7c15);
 }
 
-/* COPY plans nothing. */
 struct table_summary table_read(struct db *db, const char *table)
+{
+    return table_send(db, table, NULL);
+}
+
+/* COPY plans nothing. A failure of the receiver shows at the end of its COPY. */
+struct table_summary table_send(struct db *db, const char *table, PGconn *to)
 {
     buf_auto sql = {.max = STATEMENT_MAX};
     result_auto *begun = NULL, *ended = NULL;
@@ -209,7 +283,9 @@ struct table_summary table_read(struct db *db, const char *table)
     buf_printf(&sql, "COPY %s TO STDOUT", table);
     begun = DB_TRY(db, buf_cstr(&sql));
     if (PQresultStatus(begun) == PGRES_COPY_OUT) {
-        while (PQgetCopyData(db->conn, &row, 0) > 0) {
+        for (int len = PQgetCopyData(db->conn, &row, 0); len > 0; len = PQgetCopyData(db->conn, &row, 0)) {
+            if (to != NULL)
+                (void)PQputCopyData(to, row, len);
             summary.rows++;
             summary.digest += digest_row(row);
             PQfreemem(row);
@@ -245,6 +321,26 @@ static void count_tables(struct import *im)
 static const char activity_sql[] =
     "SELECT txid_current_snapshot(), sum(n_tup_ins + n_tup_upd + n_tup_del) FROM pg_stat_user_tables";
 
+/* TRUNCATE, some forms of ALTER TABLE and tools such as pg_squeeze write a table anew, and an older snapshot then sees
+ * it empty. The snapshot shows the file that each table had, and pg_relation_filenode() the one that it has. */
+static void lock_tables(struct import *im)
+{
+    result_auto *lock =
+        source_query(im, "SELECT 'LOCK TABLE ' || string_agg('ONLY ' || c.oid::regclass, ', ' ORDER BY c.oid) || ' IN "
+                         "ACCESS SHARE MODE'" DUMPED_RELATIONS
+                         " AND relkind = 'r' AND pg_relation_filenode(c.oid) IS NOT NULL HAVING count(*) > 0");
+    result_auto *rewritten = NULL;
+
+    if (PQntuples(lock) > 0)
+        DB_RUN(&im->source.server, result_text(lock, 0, 0));
+    rewritten = source_query(im, "SELECT format('%I.%I', nspname, relname)" DUMPED_RELATIONS " AND relkind = 'r'"
+                                 " AND relfilenode IS DISTINCT FROM pg_relation_filenode(c.oid) LIMIT 1");
+    if (PQntuples(rewritten) > 0) {
+        db_fail(im->setup, "%s was rewritten or dropped at the source just as the copy began. Repeat the command",
+                result_text(rewritten, 0, 0));
+    }
+}
+
 void source_begin_snapshot(struct import *im, const char *exported)
 {
     struct source *source = &im->source;
@@ -259,6 +355,7 @@ void source_begin_snapshot(struct import *im, const char *exported)
     DB_RUN(&source->server, "SET LOCAL lock_timeout = '1min'");
     snapshot = DB_ROWS(&source->server, "SELECT pg_export_snapshot()");
     snprintf(source->snapshot, sizeof(source->snapshot), "%s", result_text(snapshot, 0, 0));
+    lock_tables(im);
 }
 
 void source_dump(struct import *im)

@@ -53,29 +53,44 @@ static void append_option(struct buf *options, const char *name, const char *val
     }
 }
 
-void import_open_again(struct db *db, const struct db *model, const char *database, const PGresult *settings)
+/* `options` are those of libpq, to which ours are added. NULL: the session gets none at all. */
+static void open_like(struct db *db, const struct db *model, const char *database, const char *options)
 {
     const char *words[2 * KEYWORDS_MAX + 1] = {0};
-    buf_auto all = {.max = STATEMENT_MAX};
     account_auto scope = {0};
     PQconninfoOption *login;
     PGconn *conn = NULL;
 
     if (db_failed(db->setup) || account_require(db->setup, &scope) != 0)
         return;
-    for (int i = 0; i < PQntuples(settings); i++)
-        append_option(&all, PQgetvalue(settings, i, 0), PQgetvalue(settings, i, 1));
     login = PQconninfo(model->conn);
     for (size_t i = 0; login != NULL && login[i].keyword != NULL; i++) {
         assert(i < KEYWORDS_MAX);
         words[2 * i] = login[i].keyword;
-        words[2 * i + 1] = login[i].val;
+        words[2 * i + 1] = same_text(login[i].keyword, "options") ? NULL : login[i].val;
     }
-    if (login != NULL)
-        conn = sql_connect(SESSION_SQL, 0, words, SQL_WORDS("dbname", database, "options", buf_cstr(&all)));
+    if (login != NULL && options == NULL)
+        conn = sql_connect_unpinned(words, false);
+    else if (login != NULL)
+        conn = sql_connect(SESSION_SQL, 0, words, SQL_WORDS("dbname", database, "options", options));
     db_attach(db, conn);
     PQconninfoFree(login);
-    db_stop_logging(db);
+}
+
+void import_open_again(struct db *db, const struct db *model, const char *database, const PGresult *settings)
+{
+    buf_auto all = {.max = STATEMENT_MAX};
+
+    for (int i = 0; i < PQntuples(settings); i++)
+        append_option(&all, PQgetvalue(settings, i, 0), PQgetvalue(settings, i, 1));
+    open_like(db, model, database, buf_cstr(&all));
+    if (same_text(PQparameterStatus(db->conn, "is_superuser"), "on"))
+        db_stop_logging(db);
+}
+
+void import_open_unpinned(struct db *db, const struct db *model)
+{
+    open_like(db, model, NULL, NULL);
 }
 
 /* ---- removal ---- */
@@ -252,7 +267,7 @@ void stage_lock_name(struct import *im, char ret[NAME_LEN])
 {
     struct db *db = &im->control;
     result_auto *name = DB_ROWS(db, "SELECT '" STAGE_PREFIX "' || left(encode(sha256(textsend($1 || $2)), 'hex'), 12)",
-                                im->name, im->only_checks ? "/check" : "");
+                                im->name, im->only_checks && !im->follow.rehearses ? "/check" : "");
 
     snprintf(ret, NAME_LEN, "%s", result_text(name, 0, 0));
     if (!DB_ANY(db, "SELECT WHERE pg_try_advisory_lock" STAGE_LOCK, ret))

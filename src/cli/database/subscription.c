@@ -36,7 +36,14 @@ static void alter(struct import *im, const char *action)
         db_report(&im->superuser);
 }
 
-/* The primary connects to the source for this. The statement has the password, so no view may show or keep it. */
+/* Before a statement that has the source's password. */
+static void hide_statements(struct db *db)
+{
+    DB_RUN(db, "SELECT set_config('track_activities', 'off', false),"
+               " set_config('pg_stat_statements.track', 'none', false)");
+}
+
+/* The primary connects to the source for this. */
 static void create(struct import *im, const char *slot)
 {
     struct db *db = &im->superuser;
@@ -46,8 +53,7 @@ static void create(struct import *im, const char *slot)
     snprintf(options, sizeof(options), "enabled = false, create_slot = false, copy_data = false, slot_name = %s%s%s",
              slot, version >= 140000 ? ", streaming = off" : "",
              version >= 160000 ? ", password_required = false" : "");
-    DB_RUN(db, "SELECT set_config('track_activities', 'off', false),"
-               " set_config('pg_stat_statements.track', 'none', false)");
+    hide_statements(db);
     if (!db_failed(im->setup) &&
         !DB_TRY_EXECUTE(db,
                         ("SELECT format('CREATE SUBSCRIPTION %1$I CONNECTION %2$L PUBLICATION %1$I WITH (%3$s)',"
@@ -113,6 +119,30 @@ static void disable_triggers(struct import *im)
     }
 }
 
+/* The worker truncates a referenced table only together with those that reference it. But the source's TRUNCATE does
+ * not name a partitioned, unlogged or dropped one, so the worker would fail at it for ever. PostgreSQL skips that test
+ * for a table whose row in pg_class says that it has no triggers, and no trigger may fire in the stage anyway.
+ *
+ * VACUUM clears that flag if it has seen no trigger, so the lock must keep it out until the flag is true again. */
+#define HIDDEN_TABLES " WHERE relkind = 'r' AND NOT relhastriggers AND oid IN (SELECT tgrelid FROM pg_trigger)"
+
+static void hide_foreign_keys(struct import *im)
+{
+    DB_RUN(&im->superuser, "UPDATE pg_class SET relhastriggers = false WHERE relkind = 'r' AND relhastriggers"
+                           " AND oid IN (SELECT confrelid FROM pg_constraint)");
+}
+
+static void reveal_foreign_keys(struct import *im)
+{
+    struct db *db = &im->superuser;
+
+    DB_RUN(db, "BEGIN");
+    DB_EXECUTE(
+        db, "SELECT format('LOCK ONLY %s IN SHARE UPDATE EXCLUSIVE MODE', oid::regclass) FROM pg_class" HIDDEN_TABLES);
+    DB_RUN(db, "UPDATE pg_class SET relhastriggers = true" HIDDEN_TABLES);
+    DB_RUN(db, "COMMIT");
+}
+
 /* Up to PostgreSQL 15 only a superuser can be given a subscription. No other session sees the loader as one. */
 static void give_to_loader(struct import *im)
 {
@@ -139,9 +169,11 @@ void subscription_start(struct import *im)
     struct db *db = &im->superuser;
 
     db_close(&im->source.server);
+    im->follow.has_slot = false;
     disable_triggers(im);
     DB_RUN(db, "BEGIN");
     record_save_state(im);
+    hide_foreign_keys(im);
     DB_EXECUTE(db, "SELECT format('DROP SUBSCRIPTION %I', $1::text)", im->stage);
     create(im, im->stage);
     give_to_loader(im);
@@ -154,28 +186,52 @@ void subscription_start(struct import *im)
 void subscription_resume(struct import *im)
 {
     assert(member_is(im->follow.record, "phase", IMPORT_PHASE_FOLLOWING));
+    record_save_state(im); /* in this release's form, if 0.9.0 has begun the import */
+    hide_foreign_keys(im);
+    if (im->follow.has_new_password) {
+        hide_statements(&im->superuser);
+        DB_EXECUTE(&im->superuser, "SELECT format('ALTER SUBSCRIPTION %I CONNECTION %L', $1::text, $2::text)",
+                   im->stage, buf_cstr(&im->follow.conninfo));
+    }
     if (DB_ANY(&im->superuser, "SELECT FROM pg_subscription WHERE subname = $1 AND NOT subenabled", im->stage))
         alter(im, "ENABLE");
 }
 
-/* The slot's position is what the worker has confirmed, and so has applied. */
+/* The source sends whole transactions in the order of their commits. So a worker that has received anything beyond a
+ * position has applied all commits before it. The second column changes with each message of one worker. */
+static const char worker_sql[] =
+    "SELECT received_lsn - '0/0', last_msg_receipt_time, pid, $2::int = ANY (pg_blocking_pids(pid)),"
+    " (SELECT backend_xid IS NOT NULL FROM pg_stat_activity a WHERE a.pid = s.pid)"
+    " FROM pg_stat_subscription s WHERE subname = $1 AND pid IS NOT NULL";
+
+/* A long transaction counts as progress while its rows arrive, unless a new worker has begun it again. */
 void subscription_await(struct import *im, uint64_t lsn)
 {
     struct wait wait = wait_begin(im->setup->cli, "the import to catch up", PROGRESS_MS, POLL_MS);
-    uint64_t before = 0;
+    result_auto *last_progress = NULL;
 
     while (!db_failed(im->setup)) {
-        uint64_t confirmed = slot_position(im);
+        PGresult *worker =
+            DB_ROWS(&im->control, worker_sql, im->stage, NUMBER_TEXT((uint64_t)PQbackendPID(im->loader.conn)));
+        uint64_t received = result_number(worker, 0, 0);
+        bool gets_rows = result_flag(worker, 0, 4) &&
+                         result_number(worker, 0, 2) == result_number(last_progress, 0, 2) &&
+                         !same_text(result_text(worker, 0, 1), result_text(last_progress, 0, 1));
 
-        if (confirmed >= lsn)
-            return;
-        DB_RUN(&im->control, "SELECT"); /* notices a lost primary */
-        if (confirmed != before)
+        if (im->follow.is_bringing && result_flag(worker, 0, 3)) /* it has a row for a table that we are changing */
+            db_fail(im->setup, SOURCE_WAS_WRITTEN);
+        if (received > result_number(last_progress, 0, 0) || gets_rows) {
             wait_renew(&wait);
-        before = confirmed;
+            PQclear(last_progress);
+            last_progress = worker;
+        } else {
+            PQclear(worker);
+        }
+        slot_check(im);
+        if (received > lsn)
+            return;
         if (!wait_again(&wait))
-            db_fail(im->setup, "the import has not advanced for a minute; `pgquorum logs` on the primary says why. If "
-                               "the source was reverted to a snapshot, cancel it and import again");
+            db_fail(im->setup, "the import has not advanced for a minute; `pgquorum logs` on the primary says why");
     }
 }
 
@@ -209,9 +265,16 @@ void subscription_stop(struct import *im)
     record_phase(im, IMPORT_PHASE_STOPPED);
     alter(im, "SET (slot_name = NONE)"); /* it can no longer be enabled */
     alter(im, "OWNER TO CURRENT_USER");
-    DB_RUN(db, "DROP SCHEMA " FOLLOW_SCHEMA " CASCADE");
-    EACH_ITEM(im->follow.triggers, sql)
-        DB_RUN(db, json_string_value(sql));
+}
+
+void subscription_clear(struct import *im)
+{
+    DB_RUN(&im->superuser, "DROP SCHEMA " FOLLOW_SCHEMA " CASCADE");
+    reveal_foreign_keys(im);
+    EACH_ITEM(im->follow.triggers, sql) {
+        if (!differences_touch(&im->follow.differences, json_string_value(sql)))
+            DB_RUN(&im->superuser, json_string_value(sql));
+    }
 }
 
 bool subscription_detach(struct import *im, struct db *home)

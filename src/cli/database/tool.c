@@ -360,6 +360,8 @@ void import_progress(struct import *im)
         return;
     size = DB_ROWS(&im->control, "SELECT pg_database_size(oid) >> 20 FROM pg_database WHERE datname = $1", im->stage);
     check_reserve(im);
+    if (im->follow.has_slot)
+        slot_check(im);
     if (db_failed(im->setup))
         return;
     if (im->created_any)

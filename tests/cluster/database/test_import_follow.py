@@ -17,20 +17,16 @@ import pytest
 from lab.features.backups import INIT, archive, backed_up_cluster, backup
 from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
-from lab.features.imports import PASSWORD, SETTINGS, Source, database, source_of, traces
+from lab.features.imports import (PASSWORD, SETTINGS, SMALL, WAITS, Source, cancel, contents, database, finish_error,
+                                  follow, source_of, traces)
 from lab.features.procedures import terminal
 from lab.host import Host, init_cluster
-from lab.plain_postgres import bin_dir, major
+from lab.plain_postgres import major
 from lab.postgres_versions import programs_of
 from lab.processes import run, wait_for
 from lab.sql import query
 from lab.story import with_long_lease
 
-# It waits for as long as the role `barrier` exists on the server that runs it.
-WAITS = """CREATE FUNCTION waits() RETURNS bool LANGUAGE plpgsql AS $$ BEGIN
-WHILE EXISTS (SELECT FROM pg_roles WHERE rolname = 'barrier') LOOP PERFORM pg_sleep(0.05); END LOOP;
-RETURN true; END $$;"""
-SMALL = "CREATE TABLE t (id serial PRIMARY KEY, n int); INSERT INTO t (n) VALUES (1), (2);"
 # Beside import_objects.sql: what replication would get wrong, and settings that change how values are printed.
 MORE = """SET ROLE shop;
 CREATE TABLE ledger (id bigserial PRIMARY KEY, at timestamptz, took interval, share float8, body text);
@@ -56,31 +52,8 @@ UPDATE ledger SET share = random() WHERE id = currval('ledger_id_seq') / 2;
 DELETE FROM ledger WHERE id = currval('ledger_id_seq') / 3"""
 
 
-def follow(node: Any, source: Source, *options: str, code: int = 0) -> dict[str, Any]:
-    return database(node, "import", source.uri(), "--follow", *options, code=code)
-
-
-def finish_error(node: Any) -> str:
-    failed = database(node, "import", "--finish", code=1)
-    assert not failed["changed"] and "--cancel --dbname shop" in failed["text"]
-    return str(failed["error"])
-
-
-def cancel(node: Any, source: Source) -> None:
-    database(node, "import", "--cancel")
-    assert not traces(node) and not source.traces()
-
-
 def state(node: Any) -> str:
     return str(database(node, "list")["imports"][0]["state"])
-
-
-def contents(server: Any, *options: str) -> list[str]:
-    """Sorted, because replication does not keep the rows' physical order."""
-    text = run([f"{bin_dir()}/pg_dump", *options, server.dsn(dbname="shop")]).stdout
-    text = text.replace(",\n    multirange_type_name = public.span_multirange", "")
-    text = text.replace("TO legacy, readers USING", "TO readers, legacy USING")
-    return sorted(line for line in text.splitlines() if not line.startswith(("--", "\\restrict", "\\unrestrict")))
 
 
 @contextlib.contextmanager
@@ -272,36 +245,6 @@ def interruptions_leave_nothing_unsaid(node: Any, source: Source) -> None:
     gone_everywhere(node, "import_abandoned")
 
 
-OURS = "DO $$ BEGIN EXECUTE format('{}', (SELECT pubname FROM pg_publication)); END $$;"
-CHANGES = {
-    "rewrite": ("ALTER TABLE t ALTER n TYPE int USING n + 1", "public.t was altered"),
-    "attribute": ("ALTER TYPE pair DROP ATTRIBUTE b; ALTER TYPE pair ADD ATTRIBUTE b int", "public.pair was altered"),
-    "replaced": ("DROP TABLE t;" + SMALL, "was altered, replaced or dropped"),
-    "unpublished": (OURS.format("ALTER PUBLICATION %I DROP TABLE t") + "UPDATE t SET n = 9;"
-                    + OURS.format("ALTER PUBLICATION %I ADD TABLE t"), "publication was altered"),
-    "filtered": (OURS.format("ALTER PUBLICATION %I SET (publish = insert)") + "UPDATE t SET n = 9;",
-                 "publication was altered"),
-    "added": ("CREATE TABLE u ()", "public.u was created"),
-    "index": ("CREATE INDEX ON t (n)", "CREATE INDEX t_n_idx"),
-    "slot": ("DO $$ BEGIN LOOP BEGIN PERFORM pg_terminate_backend(active_pid), pg_drop_replication_slot(slot_name)"
-             " FROM pg_replication_slots; EXIT; EXCEPTION WHEN object_in_use THEN END; END LOOP; END $$",
-             "lost the slot"),
-}
-
-
-def test_what_replication_does_not_send_is_refused(make_cluster: Any) -> None:
-    (node,) = with_long_lease(init_cluster(make_cluster, size=1)).nodes
-    with source_of(node.cluster, SMALL) as source:
-        for name, (change, words) in CHANGES.items():
-            source.renew(f"CREATE TYPE pair AS (a int, b int); {SMALL}")
-            follow(node, source)
-            source.sql("SET ROLE shop", change)
-            assert words in finish_error(node), name
-            cancel(node, source)
-            assert not node.sql("SELECT 1 FROM pg_database WHERE datname = 'shop' UNION ALL"
-                                " SELECT 1 FROM pg_roles WHERE rolname = 'shop'")
-
-
 MOVES = {
     "advanced": "pg_replication_slot_advance(slot_name, pg_current_wal_lsn())",
     "read": "pg_logical_slot_get_binary_changes(slot_name, NULL, NULL, 'proto_version', '1',"
@@ -390,13 +333,14 @@ def test_a_source_that_is_reverted_to_a_snapshot(make_cluster: Any, version: int
         source.start(*SETTINGS)
         insert(5000)  # its WAL passes the last imported commit
         wait_for(lambda: "the source has lost a commit" in node.whole_log(), "the worker's refusal")
-        assert "cancel it and import again" in finish_error(node)
+        assert "reverted to a snapshot" in finish_error(node)
         cancel(node, source)
 
         # A crash can leave the slot as far behind, but loses no commit.
         searches = node.whole_log().count("has sent its last commit again")
         snapshot_and_write("pg_replslot")
         insert(1)
+        assert database(node, "import", "--finish", "--check")["tables"] == []
         database(node, "import", "--finish")
         assert node.whole_log().count("has sent its last commit again") > searches
         assert query(node.dsn(dbname="shop"), "TABLE t") == source.sql("TABLE t")
@@ -469,7 +413,8 @@ def test_a_client_that_comes_and_goes_during_the_finish(make_cluster: Any) -> No
             SELECT lo_from_bytea(7, 'x')""", "ENCODING LATIN1 LOCALE 'C' TEMPLATE template0")
         assert "voids" not in follow(node, source)["text"]
         for visit in ("UPDATE t SET n = 5", "SELECT nextval('ß')", "UPDATE é SET n = 'ö'",
-                      "SELECT lo_put(7, 0, 'y')"):
+                      "SELECT lo_put(7, 0, 'y')", "SET ROLE shop; CREATE TABLE u AS SELECT 1 AS n",
+                      "INSERT INTO u VALUES (2)", "INSERT INTO t (id) VALUES (9)"):
             node.sql("CREATE ROLE barrier")
             with terminal(node, "database", "import", "--finish") as process:
                 wait_for(lambda: node.sql("SELECT 1 FROM pg_stat_activity WHERE wait_event = 'PgSleep'"), "the refresh")

@@ -1,0 +1,363 @@
+/* Logical replication sends only rows. This file finds what else has changed at the source since the first copy, and
+ * brings it for `database import --finish` (S322; see import.h).
+ *
+ * Equal definitions are not enough: ALTER COLUMN ... TYPE ... USING rewrites rows that are not sent, and a table may
+ * have left the publication for a while, or have been replaced by its like. So each table also has a fingerprint: its
+ * OID, and the IDs of the transactions that last wrote its rows in the catalogs. tables.c compares a table whose
+ * fingerprint has changed.
+ *
+ * Nothing more is published, because a new table's UPDATE could then fail at the source (S320). */
+
+#include "import.h"
+
+#include "cli/setup/db.h"
+#include "cli/setup/setup.h"
+#include "os/blocking_sql.h"
+#include "pgquorum/base/json.h"
+#include "pgquorum/base/text.h"
+
+#include <stdlib.h>
+#include <string.h>
+
+enum { LOCK_TRIES = 20 };
+
+#define TIMELINE_KEY "the timeline"
+
+/* A table's own row is also written by TRUNCATE and VACUUM FULL. That of its type shows a change of name. */
+static const char catalog_sql[] =
+    "SELECT format('%I.%I', nspname, relname), concat_ws(' ', c.oid, n.xmin,"
+    "  (SELECT xmin FROM pg_type WHERE oid = reltype),"
+    "  (SELECT string_agg(xmin::text, ',' ORDER BY attnum) FROM pg_attribute"
+    "   WHERE attrelid = c.oid AND attnum > 0))" DUMPED_RELATIONS
+    " UNION ALL SELECT format('the enum %I.%I', nspname, typname), string_agg(l.xmin::text, ',' ORDER BY l.oid)"
+    "  FROM pg_enum l JOIN pg_type t ON t.oid = enumtypid JOIN pg_namespace n ON n.oid = typnamespace"
+    "  WHERE nspname !~ '^pg_' AND nspname NOT IN (SELECT json_object_keys($1)) GROUP BY 1"
+    " UNION ALL SELECT format('the type %I.%I', nspname, relname), string_agg(a.xmin::text, ',' ORDER BY attnum)"
+    "  FROM pg_class c JOIN pg_attribute a ON attrelid = c.oid JOIN pg_namespace n ON n.oid = relnamespace"
+    "  WHERE relkind = 'c' AND nspname !~ '^pg_' AND nspname NOT IN (SELECT json_object_keys($1)) GROUP BY 1";
+static const char publication_sql[] =
+    "SELECT $2::text, concat_ws(' ', oid, xmin, (SELECT string_agg(oid::text, ',' ORDER BY oid)"
+    "  FROM pg_publication_rel WHERE prpubid = p.oid)) FROM pg_publication p WHERE pubname = $1";
+
+static void add_rows(json_t *object, const PGresult *rows)
+{
+    for (int i = 0; i < PQntuples(rows); i++)
+        json_object_set_new_nocheck(object, PQgetvalue(rows, i, 0), json_string_nocheck(PQgetvalue(rows, i, 1)));
+}
+
+static json_t *read_catalog(struct import *im)
+{
+    result_auto *relations = source_query(im, catalog_sql);
+    result_auto *publication = DB_ROWS(&im->source.server, publication_sql, im->follow.name, PUBLICATION_KEY);
+    json_t *catalog = json_object();
+
+    add_rows(catalog, relations);
+    add_rows(catalog, publication);
+    return catalog;
+}
+
+/* Owners often stop the application's writes with this setting. */
+static bool bars_writes(const char *sql)
+{
+    return (sql_begins(sql, "ALTER DATABASE") || sql_begins(sql, "ALTER ROLE")) &&
+           sql_has(sql, "SET default_transaction_read_only");
+}
+
+static json_t *read_statements(struct import *im, const json_t *options)
+{
+    const char *const dump[] = {PG_DUMP, "--create", "--schema-only", "--no-blobs", NULL};
+    script_auto script = script_open(im, tool_start_with(im, dump, options, im->source.server.conn));
+    json_t *statements = json_array();
+
+    for (const char *sql = script_next(&script); sql != NULL; sql = script_next(&script)) {
+        if (!bars_writes(sql))
+            json_array_append_new(statements, json_string_nocheck(sql));
+    }
+    return statements;
+}
+
+static json_t *as_keys(const json_t *texts)
+{
+    json_t *keys = json_object();
+
+    EACH_ITEM(texts, text)
+        json_object_set_new_nocheck(keys, json_string_value(text), json_true());
+    return keys;
+}
+
+void changes_remember(struct import *im)
+{
+    json_auto_t *options = json_copy(im->source.exclusions), *statements = NULL;
+
+    json_array_append_new(options, json_sprintf("--snapshot=%s", im->source.snapshot));
+    json_replace(&im->follow.catalog, read_catalog(im));
+    json_add(im->follow.catalog, TIMELINE_KEY, publisher_timeline(im));
+    statements = read_statements(im, options);
+    json_replace(&im->follow.definitions, as_keys(statements));
+}
+
+/* ---- finding them ---- */
+
+/* After a failover or a restore there, the source may lack commits that we have. */
+static void check_timeline(struct import *im)
+{
+    json_auto_t *timeline = publisher_timeline(im);
+
+    if (!db_failed(im->setup) && !json_equal(timeline, json_object_get(im->follow.catalog, TIMELINE_KEY))) {
+        db_fail(im->setup, "the source has a new timeline, so it had a failover or a restore since the copy began");
+        im->follow.is_void = true;
+    }
+}
+
+static bool is_type(const char *key)
+{
+    return starts_with(key, "the enum ") || starts_with(key, "the type ");
+}
+
+/* A table's fingerprint begins with its OID. */
+static json_t *find_replaced(const struct follow *f)
+{
+    json_t *replaced = json_object();
+
+    EACH_PAIR(f->catalog_now, key, value) {
+        uint64_t former_oid = strtoull(member_text(f->catalog, key), NULL, 10);
+        char name[RELATION_LEN];
+
+        if (former_oid != 0 && former_oid != strtoull(json_string_value(value), NULL, 10) && !is_type(key) &&
+            !same_text(key, PUBLICATION_KEY))
+            json_object_set_new_nocheck(replaced, relation_name(key, name), json_true());
+    }
+    return replaced;
+}
+
+/* Compares the OID and the xmin, and not the tables. */
+static bool is_same_publication(const char *before, const char *now)
+{
+    size_t len = strcspn(before, " ");
+
+    if (before[len] == ' ')
+        len += 1 + strcspn(before + len + 1, " ");
+    return strncmp(before, now, len) == 0 && (now[len] == ' ' || now[len] == '\0');
+}
+
+/* Why any table might differ; NULL if none can without a sign of its own. */
+static const char *find_doubt(struct import *im)
+{
+    const struct follow *f = &im->follow;
+
+    if (!slot_shows_reverts(im))
+        return "a revert would have gone unnoticed without this release's commit module";
+    if (!is_same_publication(member_text(f->catalog, PUBLICATION_KEY), member_text(f->catalog_now, PUBLICATION_KEY)))
+        return "the import's publication was altered";
+    EACH_PAIR(f->catalog_now, key, value) {
+        const json_t *former = json_object_get(f->catalog, key);
+
+        if (is_type(key) && former != NULL && !json_equal(former, value))
+            return "an enum or a composite type was altered";
+    }
+    return NULL;
+}
+
+void changes_find(struct import *im)
+{
+    struct follow *f = &im->follow;
+    json_auto_t *replaced = NULL;
+    const char *obstacle;
+
+    check_timeline(im);
+    json_replace(&f->catalog_now, read_catalog(im));
+    json_replace(&f->statements, read_statements(im, im->source.exclusions));
+    if (db_failed(im->setup))
+        return;
+    replaced = find_replaced(f);
+    f->differences = differences_find(f->definitions, f->statements, replaced);
+    obstacle = f->differences.obstacle;
+    if (obstacle != NULL) {
+        db_fail(im->setup,
+                "the definitions at the source have changed in a way that the import cannot bring: `%.*s` is %s",
+                statement_shown_len(obstacle), obstacle,
+                json_object_get(f->definitions, obstacle) != NULL ? "different or gone" : "new");
+    }
+    if (f->differences.any || f->rehearses)
+        source_check_rights(im);
+    if (f->differences.any)
+        publisher_check_partitions(im);
+    tables_choose(im, find_doubt(im));
+}
+
+void changes_check_none_since(struct import *im)
+{
+    json_auto_t *catalog = NULL, *statements = NULL;
+
+    if (!follow_source_has_moved(im))
+        return;
+    catalog = read_catalog(im);
+    statements = read_statements(im, im->source.exclusions);
+    if (!json_equal(catalog, im->follow.catalog_now) || !json_equal(statements, im->follow.statements))
+        db_fail(im->setup, SOURCE_WAS_WRITTEN);
+    tables_check_unchanged(im);
+}
+
+/* ---- bringing them ---- */
+
+static void begin(struct import *im)
+{
+    DB_RUN(&im->loader, "BEGIN");
+    im->follow.is_bringing = true;
+}
+
+static void end(struct import *im, const char *how)
+{
+    DB_RUN(&im->loader, how);
+    im->follow.is_bringing = false;
+}
+
+/* The worker may be in a transaction, and a deadlock with it would fail a statement. Only this one is repeated. */
+static void keep_worker_out(struct import *im)
+{
+    result_auto *lock =
+        DB_ROWS(&im->superuser,
+                ("SELECT 'LOCK TABLE ' || string_agg('ONLY ' || oid::regclass, ', ') || ' IN EXCLUSIVE MODE'"
+                 " FROM pg_class WHERE relkind = 'r' AND relowner = $1::regrole HAVING count(*) > 0"),
+                im->stage);
+
+    for (unsigned tries = 1; PQntuples(lock) > 0 && !db_failed(im->setup); tries++) {
+        result_auto *locked = load_try(im, result_text(lock, 0, 0));
+
+        if (result_ok(locked))
+            return;
+        if (tries == LOCK_TRIES)
+            load_report_failure(im, "LOCK TABLE", locked);
+    }
+}
+
+/* Runs those that succeed, again and again, and returns the others. */
+static json_t *drop_in_any_order(struct import *im, json_t *drops)
+{
+    json_t *waiting = json_incref(drops);
+    size_t before;
+
+    do {
+        json_t *failed = json_array();
+
+        before = json_array_size(waiting);
+        EACH_ITEM(waiting, sql) {
+            result_auto *result = db_failed(im->setup) ? NULL : load_try(im, json_string_value(sql));
+
+            if (!result_ok(result))
+                json_array_append(failed, sql);
+        }
+        json_replace(&waiting, failed);
+    } while (json_array_size(waiting) < before);
+    return waiting;
+}
+
+/* The saved state says first that these are undone, so they are made again if the source gets them back. */
+void changes_loosen(struct import *im)
+{
+    json_auto_t *drops = json_array();
+
+    EACH_PAIR(im->follow.differences.loosenings, sql, drop) {
+        json_object_set_new_nocheck(im->follow.definitions, sql, json_false());
+        json_array_append(drops, drop);
+    }
+    if (json_array_size(drops) == 0)
+        return;
+    record_save_state(im);
+    begin(im);
+    keep_worker_out(im);
+    json_decref(drop_in_any_order(im, drops));
+    end(im, "COMMIT");
+}
+
+/* A partition may have been detached already. If it is still attached, its DROP fails too. */
+static void drop_gone(struct import *im)
+{
+    json_auto_t *failed = drop_in_any_order(im, im->follow.differences.drops);
+
+    EACH_ITEM(failed, item) {
+        const char *sql = json_string_value(item);
+        result_auto *result = NULL;
+
+        if (db_failed(im->setup) || sql_has(sql, "DETACH PARTITION"))
+            continue;
+        result = load_try(im, sql);
+        if (!result_ok(result))
+            load_report_failure(im, sql, result);
+    }
+}
+
+/* A rehearsal has no rows that a foreign key could reference. */
+static void add(struct import *im, enum addition_time time)
+{
+    EACH_ITEM(im->follow.statements, item) {
+        const char *sql = json_string_value(item);
+        bool is_due = json_object_get(im->follow.differences.additions, sql) != NULL && addition_time(sql) == time &&
+                      statement_kind(sql) != STATEMENT_FORCES_ROWS;
+
+        if (statement_is_context(sql) ? time == ADD_BEFORE_ROWS
+                                      : is_due && !(im->follow.rehearses && sql_has(sql, "FOREIGN KEY")))
+            load_one(im, sql);
+    }
+}
+
+static bool forces_rows(const char *sql)
+{
+    return statement_kind(sql) == STATEMENT_FORCES_ROWS;
+}
+
+/* Replaces the first dump's statements in `list` by the present ones, in their order. The import's own stay, and those
+ * that were left out stay out. */
+static void renew(struct import *im, json_t **list, bool (*belongs)(const char *sql))
+{
+    const json_t *before = im->follow.definitions;
+    json_auto_t *listed = as_keys(*list);
+    json_t *renewed = json_array();
+
+    EACH_ITEM(*list, item) {
+        if (json_object_get(before, json_string_value(item)) == NULL)
+            json_array_append(renewed, item);
+    }
+    EACH_ITEM(im->follow.statements, item) {
+        const char *sql = json_string_value(item);
+
+        if (belongs(sql) && (json_object_get(before, sql) == NULL || json_object_get(listed, sql) != NULL))
+            json_array_append(renewed, item);
+    }
+    json_replace(list, renewed);
+}
+
+void changes_bring(struct import *im)
+{
+    bool has_definitions = im->follow.differences.any, has_rows = !im->follow.rehearses;
+
+    if (has_definitions || json_array_size(im->follow.tables) > 0)
+        begin(im);
+    if (has_definitions) {
+        setup_say(im->setup, "%s the changed definitions.", has_rows ? "Bringing" : "Trying");
+        keep_worker_out(im);
+    }
+    if (has_rows)
+        tables_clear(im);
+    if (has_definitions) {
+        drop_gone(im);
+        add(im, ADD_BEFORE_ROWS);
+    }
+    if (has_rows)
+        tables_copy(im);
+    if (has_definitions) {
+        add(im, ADD_AS_ATTACHMENT);
+        add(im, ADD_LAST);
+        DB_RUN(&im->loader, "SET search_path = public");
+        renew(im, &im->forced, forces_rows);
+        renew(im, &im->postponed, statement_is_postponed);
+    }
+    if (has_definitions || im->follow.rehearses) /* later, a failure would end the import */
+        handover_try(im);
+}
+
+void changes_end(struct import *im)
+{
+    if (im->follow.is_bringing)
+        end(im, im->follow.rehearses ? "ROLLBACK" : "COMMIT");
+}

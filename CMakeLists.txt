@@ -1,4 +1,4 @@
-cmake_minimum_required(VERSION 3.25...4.4) # the oldest is that of Debian 12, on which the packages are built
+cmake_minimum_required(VERSION 4.4)
 project(pgquorum VERSION 0.10.0 LANGUAGES C)
 
 option(PGQUORUM_WERROR "Make warnings errors, as scripts/build does" OFF)
@@ -7,6 +7,15 @@ option(PGQUORUM_FUZZ "Build the libFuzzer targets (clang only)" OFF)
 option(PGQUORUM_COVERAGE "Build with coverage counters" OFF)
 option(PGQUORUM_RECORD "Build programs that record which functions they call (scripts/test --record)" OFF)
 set(PGQUORUM_RAFT_SOURCE "" CACHE PATH "Sources of libraft 0.22.1 to build with assertions (scripts/build assert)")
+
+if(NOT (CMAKE_C_COMPILER_ID STREQUAL "GNU" AND CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL 16) AND
+   NOT (CMAKE_C_COMPILER_ID STREQUAL "Clang" AND CMAKE_C_COMPILER_VERSION VERSION_GREATER_EQUAL 22))
+  message(FATAL_ERROR "GCC 16 or clang 22 is needed, but ${CMAKE_C_COMPILER} is version ${CMAKE_C_COMPILER_VERSION}. "
+          "Delete ${PROJECT_BINARY_DIR}, and run scripts/install-dependencies and scripts/build.")
+endif()
+if((PGQUORUM_COVERAGE OR PGQUORUM_RECORD) AND NOT CMAKE_C_COMPILER_ID STREQUAL "GNU")
+  message(FATAL_ERROR "PGQUORUM_COVERAGE and PGQUORUM_RECORD need GCC 16")
+endif()
 
 set(CMAKE_C_STANDARD 23)
 set(CMAKE_C_STANDARD_REQUIRED ON)

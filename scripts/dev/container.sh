@@ -39,6 +39,7 @@ FROM $container_base
 WORKDIR /src
 COPY scripts/install-dependencies scripts/
 COPY scripts/dev/debian-source scripts/dev/private-apt scripts/dev/debian13-libraries scripts/dev/
+COPY scripts/dev/compiler scripts/dev/tools.sh scripts/dev/cmake-wheel.txt scripts/dev/
 RUN scripts/install-dependencies && scripts/install-dependencies --packages
 COPY . .
 RUN scripts/build program

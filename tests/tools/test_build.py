@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
-PROJECT = """cmake_minimum_required(VERSION 3.25)
+PROJECT = """cmake_minimum_required(VERSION 4.4)
 project(small LANGUAGES NONE)
 set(CMAKE_FIND_ROOT_PATH ${CMAKE_SOURCE_DIR}/host)
 set(CMAKE_FIND_ROOT_PATH_MODE_LIBRARY ONLY)
@@ -27,9 +27,9 @@ def test_cmocka_is_installed_after_the_first_build(tmp_path):
         (tmp_path / "tests" / directory).mkdir(parents=True)
         lines = (f"add_custom_target({name})\n" for name in names.split())
         (tmp_path / "tests" / directory / "CMakeLists.txt").write_text("".join(lines))
-    for directory in ("scripts", "host/usr/lib"):
+    for directory in ("scripts/dev", "host/usr/lib"):
         (tmp_path / directory).mkdir(parents=True)
-    for name in ("scripts/build", "tests/CMakeLists.txt"):
+    for name in ("scripts/build", "scripts/dev/compiler", "scripts/dev/tools.sh", "tests/CMakeLists.txt"):
         shutil.copy(ROOT / name, tmp_path / name)
     (tmp_path / "CMakeLists.txt").write_text(PROJECT)
 
@@ -43,8 +43,35 @@ def test_cmocka_is_installed_after_the_first_build(tmp_path):
     assert result.returncode == 0, result.stderr
 
 
+@pytest.fixture
+def compiler(monkeypatch):
+    monkeypatch.setenv("CC", subprocess.check_output([ROOT / "scripts/dev/compiler"], text=True).strip())
+
+
+@pytest.mark.parametrize("versions, expected", [
+    ({"gcc": "16.2.0", "clang-22": "22.1.8"}, "gcc\n"),
+    ({"gcc": "12", "gcc-16": "16"}, "gcc-16\n"),
+    ({"gcc": "14", "clang": "19.1.7", "clang-22": "22.1.8"}, "clang-22\n"),
+    ({"gcc": "9", "clang": "14.0.6"}, ""),
+])
+def test_only_a_compiler_that_is_new_enough_is_chosen(tmp_path, versions, expected):
+    for name in ("bash", "dirname", "sort"):
+        (tmp_path / name).symlink_to(shutil.which(name))
+    for name, version in versions.items():
+        (tmp_path / name).write_text(f"#!/bin/sh\necho {version}\n")
+        (tmp_path / name).chmod(0o755)
+    result = subprocess.run([ROOT / "scripts/dev/compiler"], env={"PATH": tmp_path}, capture_output=True, text=True)
+    assert (result.stdout, result.returncode) == (expected, 0 if expected else 1)
+
+
+def test_debians_default_compiler_is_refused(tmp_path):
+    result = subprocess.run(["cmake", "-S", ROOT, "-B", tmp_path, "-G", "Ninja", "-DCMAKE_C_COMPILER=/usr/bin/gcc"],
+                            capture_output=True, text=True)
+    assert result.returncode != 0 and "GCC 16 or clang 22 is needed" in result.stderr
+
+
 @pytest.mark.parametrize("kind", ["Debug", "Release", "RelWithDebInfo", "MinSizeRel"])
-def test_an_owners_build_keeps_assertions_and_passes_warnings(tmp_path, kind):
+def test_an_owners_build_keeps_assertions_and_passes_warnings(compiler, tmp_path, kind):
     """This configures the real project."""
     subprocess.run(["cmake", "-S", ROOT, "-B", tmp_path, "-G", "Ninja", "-DBUILD_TESTING=OFF",
                     f"-DCMAKE_BUILD_TYPE={kind}"], check=True, capture_output=True)
@@ -52,7 +79,7 @@ def test_an_owners_build_keeps_assertions_and_passes_warnings(tmp_path, kind):
     assert options & {"-Wall", "-Werror", "-DNDEBUG"} == {"-Wall"}
 
 
-def test_the_right_libraft_is_found_after_a_wrong_one(tmp_path):
+def test_the_right_libraft_is_found_after_a_wrong_one(compiler, tmp_path):
     """As on Debian 12 with its own libraft-dev, before and after scripts/install-dependencies."""
     header = tmp_path / "include/raft.h"
     header.parent.mkdir()

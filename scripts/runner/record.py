@@ -41,7 +41,7 @@ def recording(layer: Layer) -> Layer:
         return layer
     variables = f'PGQUORUM_TEST_CALLS="$PWD/{directory_of(layer).relative_to(ROOT)}"'
     if layer.name in COMPILED:
-        text = f"{variables} PYTHONPATH=scripts /usr/bin/python3 -u -m runner.record {layer.name}"
+        text = f"{variables} PYTHONPATH=scripts scripts/python -u -m runner.record {layer.name}"
         return dataclasses.replace(layer, needs="record", command=Command(text, Counts.LAST_LINE))
     text = f'{variables} PGQUORUM_BINARY="$PWD/{BUILD}/src/pgquorum" {layer.command.text}'
     if layer.name.startswith("cluster-"):  # the whole folder, since a merge replaces a test with all its parameters

@@ -12,7 +12,7 @@ def ctest(directory: str, selection: str, variables: str = "") -> Command:
 
 
 def pytest(tests: tuple[str, ...], options: str = "", variables: str = "") -> Command:
-    text = f'{variables} /usr/bin/python3 -m pytest -q --junitxml="$JUNIT" {options} {" ".join(tests)} $PYTEST_ARGS'
+    text = f'{variables} scripts/python -m pytest -q --junitxml="$JUNIT" {options} {" ".join(tests)} $PYTEST_ARGS'
     return Command(text if tests else "false", Counts.JUNIT, tests)
 
 
@@ -33,7 +33,7 @@ VERSIONS = "pg12 pg13 pg14 pg15 pg16 pg17 pg18 pg19"
 UPGRADE = "pg15 pg17 pg18"  # the scenario goes to 18 from the version of Debian 12 or 13
 NODES = (f"models {RELEASES} minio node-postgres drivers haproxy13 "
          f"pgbackrest13 pgbouncer13 --browser --drivers --extensions --wal-e wal-e schemas {VERSIONS}")
-HOSTS = "program --hosts minio"
+HOSTS = "program packaged --hosts minio"
 
 # Each folder of tests/cluster is a shard. Those of endurance/ and debezium/ have other needs, and
 # those of manual/ are all in the gate.
@@ -111,7 +111,7 @@ LAYERS = [
     Layer("jepsen-life-shape", SEARCH, FRONT, "root models pg13 minio pgbackrest13",
           counted(f"{WITH_BLOCKS} jepsen/run --profile life --seed 1 --time 180 --ttl 5 --shape production "
                   "--topology three --step 'lost primary'")),
-    Layer("unit-long", SEARCH, FRONT, "gcc", ctest("build", "-LE '^model(-large)?$'")),
+    Layer("unit-long", SEARCH, FRONT, "all", ctest("build", "-LE '^model(-large)?$'")),
     Layer("mutants-postgresql", SEARCH, FRONT, f"root models minio pgbackrest13 {UPGRADE}",
           counted("tests/mutants/run --build build --with-postgresql")),
     Layer("mutants", SEARCH, BACK, "models", counted("tests/mutants/run --build build --without-postgresql")),
@@ -119,7 +119,7 @@ LAYERS = [
     Layer("lint-deep", SEARCH, BACK, "models", counted("LINT_DEPTH=medium scripts/lint")),
     Layer("simulation-more", SEARCH, BACK, "models", counted("build/tests/sim/sim --seeds 101-1000")),
     Layer("simulation-fresh", SEARCH, BACK, "models", counted(FRESH_SEEDS)),
-    Layer("ten-years-short", SEARCH, ALONE, "root program --hosts", pytest(TEN_YEARS)),
+    Layer("ten-years-short", SEARCH, ALONE, "root program packaged --hosts", pytest(TEN_YEARS)),
     Layer("fuzz", SEARCH, ALONE, "fuzz", counted(f"tests/fuzz/run 10 2 | {FUZZ_COUNTS}")),
     Layer("jepsen-long", SEARCH, FRONT, "root models", counted("jepsen/suite ci")),
     *(Layer(f"jepsen-{mode}", SEARCH, FRONT, "root models", counted(f"jepsen/suite sites-{mode}"))
@@ -165,7 +165,7 @@ LAYERS = [
     Layer("packages-examples", SEARCH, ALONE, HOSTS, pytest(EXAMPLES)),
     Layer("packages-operation", SEARCH, ALONE, f"{HOSTS} {RELEASES}",
           pytest(pytest_files("packages", without=PACKAGE_APART))),
-    Layer("ten-years", SEARCH, ALONE, "root program --hosts",
+    Layer("ten-years", SEARCH, ALONE, "root program packaged --hosts",
           pytest(TEN_YEARS, "", "PGQUORUM_POWER_CUTS=${PGQUORUM_POWER_CUTS:-200}")),
     Layer("packages-release", SEARCH, ALONE, "root --release --deploy", pytest(PACKAGE_RELEASE)),
     *(Layer(f"deploy-{path.removeprefix('tests/deploy/test_').removesuffix('.py')}", SEARCH, ALONE,

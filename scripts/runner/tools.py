@@ -31,7 +31,7 @@ NEWEST_MINOR = {12: 22, 13: 23, 14: 23, 15: 18, 16: 14, 17: 10, 18: 6}
 
 WRITERS = "tests/lab/features/writers"
 UNPACKER = "scripts/dev/debian13-program"
-TOOLCHAIN = "scripts/dev/toolchain .python-version"
+TOOLCHAIN = "scripts/dev/toolchain scripts/dev/tools.sh .python-version"
 
 TOOLS = {
     **{

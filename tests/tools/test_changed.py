@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -12,7 +13,7 @@ ROOT = Path(__file__).resolve().parents[2]
 TABLE = """from .layer import *
 LAYERS = [Layer("unit", Level.GATE, Lane.FRONT, "", Command("false", Counts.STATUS))]
 """
-PROJECT = """cmake_minimum_required(VERSION 3.25)
+PROJECT = """cmake_minimum_required(VERSION 4.4)
 project(small LANGUAGES C)
 enable_testing()
 if(CMAKE_BINARY_DIR MATCHES "record$")
@@ -53,6 +54,7 @@ FILES = {
     "tests/unit/test_first.c": "int one(void);\nint main(void)\n{\n    return one() != 1;\n}\n",
     "tests/unit/test_second.c": KILLED, "scripts/runner/table.py": TABLE, "scripts/build": BUILD,
     "scripts/install-dependencies": "#!/bin/sh\n", "scripts/lint": '#!/bin/sh\necho "$@" >build/linted\n',
+    "scripts/python": f'#!/bin/sh\nexec {sys.executable} "$@"\n',
 }
 
 

@@ -3,6 +3,7 @@
 import json
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -18,10 +19,12 @@ def project(tmp_path, tmp_path_factory, monkeypatch):
         (tmp_path / directory).mkdir()
     for name in ("scripts/lint", ".clang-format", ".clang-tidy", ".flake8"):
         shutil.copy(ROOT / name, tmp_path / name)
+    (tmp_path / "scripts/python").write_text(f'#!/bin/sh\nexec {sys.executable} "$@"\n')
+    (tmp_path / "scripts/python").chmod(0o755)
     commands = [{"directory": str(tmp_path), "file": "new.c", "command": "cc -c new.c"}]
     (tmp_path / "build/compile_commands.json").write_text(json.dumps(commands))
     (tmp_path / "old.sh").write_text("#!/bin/sh\necho $1\n")
-    (tmp_path / ".lint-exempt").write_text("scripts/lint\nold.sh\n")
+    (tmp_path / ".lint-exempt").write_text("scripts/lint\nscripts/python\nold.sh\n")
     (tmp_path / ".gitignore").write_text("build/\n")
     subprocess.run(["git", "init", "-q", tmp_path], check=True)
     return tmp_path
@@ -70,7 +73,7 @@ def test_a_file_is_checked_again_only_if_something_that_it_reads_has_changed(pro
 
     with monkeypatch.context() as patch:
         broken = project / "build/clang-tidy"
-        broken.write_text(f'#!/bin/sh\ntest "$1" = --version && {shutil.which("clang-tidy")} --version\n')
+        broken.write_text("#!/bin/sh\nexit 1\n")
         broken.chmod(0o755)
         patch.setenv("PATH", str(project / "build"), prepend=":")
         assert failed_checks(project) == []

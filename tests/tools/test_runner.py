@@ -4,6 +4,7 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -32,6 +33,7 @@ class Project:
         shutil.copy(ROOT / "scripts/releases", root / "scripts")
         self.write("scripts/dev/container.sh", (ROOT / "scripts/dev/container.sh").read_text())
         self.write("scripts/runner/table.py", TABLE)
+        self.write("scripts/python", f'#!/bin/sh\nexec {sys.executable} "$@"\n')
         for path in ("scripts/build", "scripts/install-dependencies"):
             self.write(path, "#!/bin/sh\n")
         self.write("bin/micromamba", '#!/bin/sh\necho micromamba >>ran; mkdir "$5"')

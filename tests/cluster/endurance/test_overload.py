@@ -5,7 +5,6 @@ import contextlib
 import os
 import socket
 import subprocess
-import sys
 import time
 from pathlib import Path
 
@@ -60,7 +59,7 @@ def cpu_hog(stack, node):
 
 def storm(stack, node, clients=3):
     for _ in range(clients):
-        spawn(stack, [sys.executable, "-c", STORM, node.address, str(node.pg_port)])
+        spawn(stack, ["/usr/bin/python3", "-c", STORM, node.address, str(node.pg_port)])
 
 
 def max_connections(stack, node):
@@ -87,7 +86,7 @@ def saturated_disk(stack, node):
     script = "import os, sys\nfd = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_DSYNC)\n"
     script += "while True: os.pwrite(fd, bytes(16 << 20), 0)"
     for number in range(8):
-        spawn(stack, [sys.executable, "-c", script, f"{node.data}/load{number}"])
+        spawn(stack, ["/usr/bin/python3", "-c", script, f"{node.data}/load{number}"])
 
 
 def slow_authentication(stack, node):

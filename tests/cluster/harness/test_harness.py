@@ -3,6 +3,7 @@
 import os
 import signal
 import subprocess
+import sys
 import time
 import types
 
@@ -117,7 +118,7 @@ kill(server.pids)
             return {line.split()[1] for line in file}
 
     before = segments()
-    subprocess.run(["/usr/bin/python3", "-c", code], cwd=os.path.dirname(__file__) + "/../..", check=True)
+    subprocess.run([sys.executable, "-c", code], cwd=os.path.dirname(__file__) + "/../..", check=True)
     assert segments() <= before
 
 

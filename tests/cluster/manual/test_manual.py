@@ -36,6 +36,13 @@ def broken_links(page):
     return missing(links(page))
 
 
+def copy_project(directory):
+    for top in ("docs", "scripts", "src", "include"):
+        shutil.copytree(ROOT / top, directory / top)
+    for name in (".python-version", "uv.lock"):
+        shutil.copy(ROOT / name, directory)
+
+
 def reference(root, mode):
     command = [root / "scripts/reference", mode, "--program", pgquorum_cluster.BINARY]
     result = subprocess.run(command, capture_output=True, text=True)
@@ -97,8 +104,7 @@ def test_reference_is_current():
 
 
 def test_a_new_route_makes_the_reference_stale(tmp_path):
-    for top in ("docs", "scripts", "src", "include"):
-        shutil.copytree(ROOT / top, tmp_path / top)
+    copy_project(tmp_path)
     (tmp_path / "tests").mkdir()
     shutil.copy(ROOT / "tests/compatibility.md", tmp_path / "tests")
     router = tmp_path / "src/http/router.c"
@@ -111,8 +117,7 @@ def test_a_new_route_makes_the_reference_stale(tmp_path):
 
 
 def test_a_finding_needs_its_runbook(tmp_path):
-    for top in ("docs", "scripts", "src", "include"):
-        shutil.copytree(ROOT / top, tmp_path / top)
+    copy_project(tmp_path)
     table = tmp_path / "include/pgquorum/agent/findings/findings.def"
     text = table.read_text()
     for runbook in ("absent.md", "virtual-ip.md#absent"):
@@ -121,8 +126,7 @@ def test_a_finding_needs_its_runbook(tmp_path):
 
 
 def test_a_finding_needs_its_sentence(tmp_path):
-    for top in ("docs", "scripts", "src", "include"):
-        shutil.copytree(ROOT / top, tmp_path / top)
+    copy_project(tmp_path)
     table = tmp_path / "include/pgquorum/agent/findings/findings.def"
     table.write_text(re.sub(r"/\*.*\*/\n(?=FINDING\(paused,)", "", table.read_text()))
     assert reference(tmp_path, "--check") == (1, "findings.def: put a comment with one sentence before paused\n")

@@ -1,4 +1,4 @@
-#!/usr/bin/python3
+#!/usr/bin/env -S sh -c 'exec "${0%/*}/../../../scripts/python" "$0" "$@"'
 """Kill -9 at every step of join, replace, remove and recover, of every node that takes part (kill_point.c).
 
     PYTHONPATH=tests tests/cluster/membership/kill_points.py [--only join] [--whom new] [--by 3] [--databases]

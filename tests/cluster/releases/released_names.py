@@ -2,7 +2,7 @@
 and finding codes. stored/names.txt lists those of the last release. To write it for a new release, run this in
 its tree:
 
-    PYTHONPATH=tests /usr/bin/python3 tests/cluster/releases/released_names.py
+    PYTHONPATH=tests scripts/python tests/cluster/releases/released_names.py
 """
 
 import re

@@ -1,7 +1,7 @@
 """The names in a procedure's record: its kind, steps, requests and JSON keys. A record outlives a package upgrade, so
 stored/procedures.txt lists those that were released. To add the names of a new release, run this in its tree:
 
-    PYTHONPATH=tests /usr/bin/python3 tests/cluster/releases/released_procedures.py VERSION \\
+    PYTHONPATH=tests scripts/python tests/cluster/releases/released_procedures.py VERSION \\
         >>tests/cluster/releases/stored/procedures.txt
 
 Most names come from the tables in include/pgquorum/. The others are recognized by the code around them; when that

@@ -1,7 +1,7 @@
 """The recipes of the whole clusters in stored/clusters/, which tests open with lab/features/stored.py. Each was run
 once, with the program of its release. Never rewrite an archive. To add one, write its recipe and run, as root:
 
-    PYTHONPATH=tests /usr/bin/python3 tests/cluster/releases/stored_clusters.py RELEASE-NAME PROGRAM
+    PYTHONPATH=tests scripts/python tests/cluster/releases/stored_clusters.py RELEASE-NAME PROGRAM
 
 A bucket needs PGQUORUM_TEST_MINIO, block-level backups PGQUORUM_TEST_PGBACKREST13, and a major upgrade
 PGQUORUM_TEST_VERSIONS. The keys and passwords in the archives protect nothing else. The authorities that `init` has

@@ -4,7 +4,7 @@ since 0.3.0 to GET /procedures. Since 0.8.0 the state has automatic slots, and s
 members that can be synchronous. Since 0.4.0, COMMIT-incidents.tar.xz has the same for a cluster in two sites, after a
 scrub that found damage and a takeover. Never rewrite an archive. To add those of a new release:
 
-    PYTHONPATH=tests PGQUORUM_BINARY=PROGRAM /usr/bin/python3 tests/cluster/releases/stored_release.py COMMIT
+    PYTHONPATH=tests PGQUORUM_BINARY=PROGRAM scripts/python tests/cluster/releases/stored_release.py COMMIT
 """
 
 import json

@@ -26,7 +26,7 @@ def since(release):
 @pytest.fixture(params=COMMITS.values())
 def cluster(request):
     with StoredCluster() as made, tarfile.open(STORED / f"{request.param}.tar.xz") as archive:
-        archive.extractall(made.directory)
+        archive.extractall(made.directory, filter="fully_trusted")  # the default drops the modes of directories
         for name in archive.getnames():
             made.give(Path(made.directory, name))
         yield made

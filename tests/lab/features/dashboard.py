@@ -76,7 +76,8 @@ class Page:
 
 @pytest.fixture
 def page(tmp_path):
-    webdriver = pytest.importorskip("selenium.webdriver", reason="needs Debian's python3-selenium")
+    from selenium import webdriver  # only here, because the import is slow
+
     if not shutil.which("chromium") or not shutil.which("chromedriver"):
         pytest.skip("needs Debian's chromium and chromium-driver")
     options = webdriver.ChromeOptions()

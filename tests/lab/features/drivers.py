@@ -14,7 +14,6 @@ import contextlib
 import json
 import os
 import subprocess
-import sys
 import threading
 import time
 from pathlib import Path
@@ -38,18 +37,19 @@ NODE_MODULES = os.environ.get("PGQUORUM_TEST_NODE_MODULES")
 DRIVERS = os.environ.get("PGQUORUM_TEST_DRIVERS")  # scripts/dev/drivers fills it
 HIKARI = f"{DRIVERS}/jars/*"
 HAS_JDBC = bool(DRIVERS) and os.path.exists(JDBC)
+DEBIAN = ["/usr/bin/python3"]  # its psycopg2 uses Debian's libpq, while that of the tests brings its own
 PYPI = [f"{DRIVERS}/python/bin/python"]
 JAVA = [f"{DRIVERS}/bin/java", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData"]
 # Each driver's form of `dsn`, and its program. libpq is Debian's psycopg2; debian and npm are node-postgres.
 WRITER_OF = {
-    "libpq": ("uri", [sys.executable, WRITERS / "writer.py", "psycopg2"]),
+    "libpq": ("uri", [*DEBIAN, WRITERS / "writer.py", "psycopg2"]),
     "psycopg 3": ("uri", [*PYPI, WRITERS / "writer.py", "psycopg"]),
     "jdbc": ("jdbc", [*JAVA, "-cp", f"{JDBC}:.", "Writer"]),
     "HikariCP": ("jdbc", [*JAVA, "-cp", f"{HIKARI}:.", "HikariWriter"]),
     "pgx": ("pgx", [f"{DRIVERS}/go-writer", "pgx"]),
     "lib/pq": ("go", [f"{DRIVERS}/go-writer", "lib/pq"]),
     "asyncpg": ("asyncpg", [*PYPI, WRITERS / "writer_asyncpg.py"]),
-    "Debian's asyncpg": ("asyncpg", [sys.executable, WRITERS / "writer_asyncpg.py"]),
+    "Debian's asyncpg": ("asyncpg", [*DEBIAN, WRITERS / "writer_asyncpg.py"]),
     **{name: ("node", ["env", f"NODE_PATH={NODE_MODULES}/{name}/node_modules", f"{NODE_MODULES}/bin/node",
                        WRITERS / "writer.js"])
        for name in ("debian", "npm")},

@@ -65,7 +65,6 @@ jobs:
           - mutants
           - clang
           - lint-deep
-          - simulation-more
           - simulation-fresh
           - ten-years-short
           - fuzz

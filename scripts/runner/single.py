@@ -48,7 +48,7 @@ def targets(test: str) -> list[str]:
 
 def command(test: str, directory: str) -> Command:
     if "::" in test:
-        pytest = 'PGQUORUM_HEALTHY_SECONDS=60 scripts/python -m pytest -q --junitxml="$JUNIT"'
+        pytest = 'PGQUORUM_TEST_DURATION=60 scripts/python -m pytest -q --junitxml="$JUNIT"'
         # Status 4 means that the test no longer has these parameters.
         again = f"{{ test $? = 4 && {pytest} {shlex.quote(without_parameters(test))}; }}"
         return Command(f"{pytest} {shlex.quote(test)} || {again}", Counts.JUNIT)

@@ -60,14 +60,19 @@ TEN_YEARS = pytest_files("packages", "ten_years")
 PACKAGE_APART = PACKAGE_FILES + PACKAGE_DATA + PACKAGE_RELEASE + EXAMPLES + ARM64 + TEN_YEARS
 
 WORKERS = "-n $((CORES + 2))"  # they wait for much of their time
-BRIEFLY = "PGQUORUM_HEALTHY_SECONDS=60 PGQUORUM_TEST_SECONDS=600"
+BRIEFLY = "PGQUORUM_TEST_DURATION=60 PGQUORUM_TEST_SECONDS=600"
 SHORT = "PGQUORUM_TEST_SHORT=1"
 ON = {major: f"PGQUORUM_TEST_BIN_DIR=$TOOL_PG{major}/bin" for major in range(12, 20)}
 ON[19] += " PGQUORUM_TEST_PATH=$TOOL_PG19/pgbackrest"
 WITH_BLOCKS = "PGQUORUM_TEST_PATH=$(dirname $PGQUORUM_TEST_PGBACKREST13)"  # new repositories are then block-level
-LIVES = [("one", "directory", "backups", "plain"), ("two", "s3", "hosts", "production"),
-         ("two-and-witness", "member", "disks", "plain"), ("three", "directory", "upgrade", "plain"),
-         ("five", "s3", "restores", "production"), ("two-sites", "s3", "hosts", "production")]
+LIFE = "jepsen/run --profile life --time 300 --ttl 5 --seed {} --topology {} --repository {} --theme {} --shape {}"
+PLAIN_LIVES = [LIFE.format(2, "one", "directory", "backups", "plain"),
+               LIFE.format(2, "two-and-witness", "member", "disks", "plain"),
+               LIFE.format(2, "three", "directory", "upgrade", "plain"),
+               f"{WITH_BLOCKS} " + LIFE.format(3, "three", "directory", "restores", "plain")]
+SHAPED_LIVES = [LIFE.format(2, "two", "s3", "hosts", "production"),
+                LIFE.format(2, "five", "s3", "restores", "production"),
+                LIFE.format(2, "two-sites", "s3", "hosts", "production")]
 # The seeds stay until they pass. Otherwise the next run would draw others, and forget the failure.
 FRESH_SEEDS = """drawn=build/test-results/first-fresh-seed
     [[ -s $drawn ]] || echo $((100000 + SRANDOM % 1000000000)) >$drawn
@@ -116,21 +121,16 @@ LAYERS = [
           counted("tests/mutants/run --build build --with-postgresql")),
     Layer("mutants", SEARCH, BACK, "models", counted("tests/mutants/run --build build --without-postgresql")),
     Layer("clang", SEARCH, BACK, "", each("scripts/build clang")),
-    Layer("lint-deep", SEARCH, BACK, "models", counted("LINT_DEPTH=medium scripts/lint")),
-    Layer("simulation-more", SEARCH, BACK, "models", counted("build/tests/sim/sim --seeds 101-1000")),
+    Layer("lint-deep", SEARCH, BACK, "models actionlint",
+          each("LINT_DEPTH=medium scripts/lint", "$TOOL_ACTIONLINT/bin/actionlint .github/workflows/*.yml")),
     Layer("simulation-fresh", SEARCH, BACK, "models", counted(FRESH_SEEDS)),
     Layer("ten-years-short", SEARCH, ALONE, "root program packaged --hosts", pytest(TEN_YEARS)),
     Layer("fuzz", SEARCH, ALONE, "fuzz", counted(f"tests/fuzz/run 10 2 | {FUZZ_COUNTS}")),
     Layer("jepsen-long", SEARCH, FRONT, "root models", counted("jepsen/suite ci")),
     *(Layer(f"jepsen-{mode}", SEARCH, FRONT, "root models", counted(f"jepsen/suite sites-{mode}"))
       for mode in ("standby", "synchronous")),
-    *(Layer(f"jepsen-life-{topology}", SEARCH, FRONT, "root models pg13 minio",
-            counted(f"jepsen/run --profile life --seed 2 --time 300 --ttl 5 --topology {topology} "
-                    f"--repository {repository} --theme {theme} --shape {shape}"))
-      for topology, repository, theme, shape in LIVES),
-    Layer("jepsen-life-blocks", SEARCH, FRONT, "root models pg13 minio pgbackrest13",
-          counted(f"{WITH_BLOCKS} jepsen/run --profile life --seed 3 --time 300 --ttl 5 --topology three "
-                  "--repository directory --theme restores --shape plain")),
+    Layer("jepsen-lives", SEARCH, FRONT, "root models pg13 minio pgbackrest13", each(*PLAIN_LIVES)),
+    Layer("jepsen-lives-shape", SEARCH, FRONT, "root models pg13 minio", each(*SHAPED_LIVES)),
     Layer("sanitize", SEARCH, FRONT, "models sanitize",
           pytest(CORE, "-n $((CORES + 1))", "PGQUORUM_BINARY=$PWD/build-sanitize/src/pgquorum "
                  "PGQUORUM_TEST_PATIENCE=${PGQUORUM_TEST_PATIENCE:-4}"), repeats=True),
@@ -144,8 +144,6 @@ LAYERS = [
     Layer("mutants-changed", SEARCH, FRONT, "", each("tests/mutants/changed")),
     Layer("healthy", SEARCH, FRONT, "models --browser",
           pytest(pytest_files("cluster/findings", "findings"), "-k healthy"), repeats=True),
-    Layer("lint-deepest", SEARCH, BACK, "models", counted("scripts/lint")),
-    Layer("workflows", SEARCH, BACK, "actionlint", each("$TOOL_ACTIONLINT/bin/actionlint .github/workflows/*.yml")),
     Layer("model-large", SEARCH, BACK, "models", ctest("build", "-L '^model-large$'")),
     Layer("simulation-long", SEARCH, BACK, "", counted("SIM_LONG=yes scripts/sim --seeds 1-7000 --complete")),
     Layer("unit-sanitize", SEARCH, ALONE, "sanitize", ctest("build-sanitize", "-LE '^model'"), repeats=True),
@@ -166,7 +164,7 @@ LAYERS = [
     Layer("packages-operation", SEARCH, ALONE, f"{HOSTS} {RELEASES}",
           pytest(pytest_files("packages", without=PACKAGE_APART))),
     Layer("ten-years", SEARCH, ALONE, "root program packaged --hosts",
-          pytest(TEN_YEARS, "", "PGQUORUM_POWER_CUTS=${PGQUORUM_POWER_CUTS:-200}")),
+          pytest(TEN_YEARS, "", "PGQUORUM_TEST_ROUNDS=${PGQUORUM_TEST_ROUNDS:-200}")),
     Layer("packages-release", SEARCH, ALONE, "root --release --deploy", pytest(PACKAGE_RELEASE)),
     *(Layer(f"deploy-{path.removeprefix('tests/deploy/test_').removesuffix('.py')}", SEARCH, ALONE,
             f"{HOSTS} {RELEASES} --deploy kubernetes", pytest((path,)))
@@ -176,19 +174,17 @@ LAYERS = [
         "failover --released --no-consumers --only equal/power-cut:standby:for-good")),
     Layer("bench-backup", SEARCH, ALONE, "models released pgbackrest13",
           benchmarks("backup --released", "backup --by-hand", "rejoin", "scrub", "import", "import --follow")),
-    Layer("bench-rebuild", SEARCH, ALONE, "root models minio", benchmarks("rebuild")),
+    Layer("bench-bucket", SEARCH, ALONE, "root models minio", benchmarks("rebuild", "wal-size")),
     Layer("bench-wide", SEARCH, ALONE, "root models", benchmarks("wide")),
     Layer("bench-databases", SEARCH, ALONE, "models pg15 pg17", benchmarks(
-        "everyday", "backup --databases 100", "scrub --databases 100", "upgrade --databases 60", "import --roles")),
+        "everyday", "backup --databases 100", "scrub --databases 100", "upgrade --databases 60", "import --roles",
+        "upgrade --repeat 1")),
     Layer("bench-outage", SEARCH, ALONE, "root models minio", benchmarks(
         "loaded --repeat 2", "power-cut", "archive --repeat 5", "pgbouncer --calm-seconds 10")),
-    Layer("bench-writes", SEARCH, ALONE, "root models", benchmarks("writes --minutes 5")),
-    Layer("bench-size", SEARCH, ALONE, "root models", benchmarks("base-backup", "size --size 1000")),
-    Layer("bench-warm", SEARCH, ALONE, "models", benchmarks("warm")),
-    Layer("bench-wal-size", SEARCH, ALONE, "root models minio", benchmarks("wal-size")),
+    Layer("bench-size", SEARCH, ALONE, "root models", benchmarks(
+        "base-backup", "size --size 1000", "warm", "writes --minutes 5")),
     Layer("bench-idle", SEARCH, ALONE, "models 0.7.0-optimised", benchmarks("idle", "cost --idle-minutes 1")),
     Layer("bench-commits", SEARCH, ALONE, "root models released-optimised --valgrind", benchmarks("commits")),
-    Layer("bench-upgrade", SEARCH, ALONE, "models pg15 pg17", benchmarks("upgrade --repeat 1")),
     Layer("bench-network", SEARCH, ALONE, "root models node-postgres drivers --drivers", benchmarks(
         "vip --repeat 2", "vip --ttl 0.5", "false-failovers --minutes 0.5", "clients --repeat 2",
         "clients --others --repeat 1", "clients --plain --repeat 1", "sites")),

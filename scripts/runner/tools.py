@@ -68,7 +68,7 @@ TOOLS = {
 def cache() -> Path:
     """Root's is not in its home directory, because its tests run PostgreSQL as another user."""
     base = "/var/cache" if os.geteuid() == 0 else os.environ.get("XDG_CACHE_HOME", f"{Path.home()}/.cache")
-    path = Path(os.environ.get("PGQUORUM_TEST_CACHE", Path(base, "pgquorum-test")))
+    path = Path(os.environ.get("PGQUORUM_CACHE", Path(base, "pgquorum-test")))
     path.mkdir(parents=True, exist_ok=True)
     return path
 

@@ -1,7 +1,7 @@
 """Three boxes that follow docs/layouts/appliance.md run for years, and nobody visits.
 
 After the page's one command the test only switches power, sets clocks and exchanges boxes. It sees what the application
-and a monitoring system see. PGQUORUM_POWER_CUTS is the number of cuts. PGQUORUM_POWER_SEED chooses their moments, their
+and a monitoring system see. PGQUORUM_TEST_ROUNDS is the number of cuts. PGQUORUM_TEST_SEED chooses their moments, their
 boxes and the clocks, but the boxes' own timing differs in every run.
 """
 
@@ -18,8 +18,8 @@ from lab.features.boxes import VIP, alarms, application, get, wait_no_alarm, wai
 from lab.processes import PATIENCE, wait_for
 from lab.sql import query
 
-CUTS = int(os.environ.get("PGQUORUM_POWER_CUTS", "10"))
-SEED = int(os.environ.get("PGQUORUM_POWER_SEED", "1"))
+CUTS = int(os.environ.get("PGQUORUM_TEST_ROUNDS", "10"))
+SEED = int(os.environ.get("PGQUORUM_TEST_SEED", "1"))
 DAY = 86400
 END = 12 * 365.25 * DAY
 # The dates on which the periods end. Each has its share of the cuts. After years without a backup the schedule takes no

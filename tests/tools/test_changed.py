@@ -59,7 +59,7 @@ FILES = {
 
 
 def run(root, *arguments, status=0):
-    variables = {"PATH": os.environ["PATH"], "PGQUORUM_TEST_CACHE": f"{root}/build/cache"}
+    variables = {"PATH": os.environ["PATH"], "PGQUORUM_CACHE": f"{root}/build/cache"}
     done = subprocess.run([root / "scripts/test", *arguments], env=variables, capture_output=True, text=True)
     assert done.returncode == status, done.stdout + done.stderr
     return done.stdout + done.stderr

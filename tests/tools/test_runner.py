@@ -41,7 +41,7 @@ class Project:
             self.write(f"tests/test_{name}.py", junit(**{name: ""}))
         for name in "bash dirname mkdir nice tail timeout touch".split():
             (root / "bin" / name).symlink_to(shutil.which(name))
-        self.variables = {"PATH": f"{root}/bin", "PGQUORUM_TEST_CACHE": f"{root}/build/cache"}
+        self.variables = {"PATH": f"{root}/bin", "PGQUORUM_CACHE": f"{root}/build/cache"}
 
     def write(self, path, text):
         (self.root / path).parent.mkdir(parents=True, exist_ok=True)

@@ -1,4 +1,4 @@
-"""GitHub's workflows leave all work to the project's scripts, which run anywhere. The layer `workflows` lints them."""
+"""GitHub's workflows leave all work to the project's scripts, which run anywhere. The layer `lint-deep` lints them."""
 
 import importlib
 import os

@@ -14,7 +14,7 @@ from lab.processes import wait_for
 from lab.shape import wait_lag_known
 
 pytestmark = needs_debezium
-FAULTS = int(os.environ.get("PGQUORUM_DEBEZIUM_FAULTS", "20"))
+FAULTS = int(os.environ.get("PGQUORUM_TEST_ROUNDS", "20"))
 SEED = os.environ.get("PGQUORUM_TEST_SEED", "1")
 
 

@@ -1,6 +1,6 @@
 """Many switchovers and failovers in a row under write load: nothing is lost beyond what the mode permits, every node comes
 back each time, and nothing piles up.
-More rounds: PGQUORUM_ENDURANCE=100 pytest -s tests/cluster/endurance/test_endurance.py"""
+More rounds: PGQUORUM_TEST_ROUNDS=100 pytest -s tests/cluster/endurance/test_endurance.py"""
 
 import os
 import time
@@ -11,7 +11,7 @@ from lab import checkers
 from lab.features.blows import node_lost, postmaster_killed, switchover
 from lab.processes import wait_for
 
-ROUNDS = int(os.environ.get("PGQUORUM_ENDURANCE", "20"))
+ROUNDS = int(os.environ.get("PGQUORUM_TEST_ROUNDS", "20"))
 SETTLED = ROUNDS // 2  # buffers and the heap's holes have about their sizes; they come and go by a megabyte
 
 

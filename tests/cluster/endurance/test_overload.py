@@ -1,4 +1,4 @@
-"""Overload never causes a failover. Each load lasts PGQUORUM_OVERLOAD_SECONDS (600), and touches only the test's own
+"""Overload never causes a failover. Each load lasts PGQUORUM_TEST_DURATION (600), and touches only the test's own
 processes and files."""
 
 import contextlib
@@ -16,7 +16,7 @@ from lab.backends.disks import Disk
 from lab.features.configuration import set_in_auto_conf
 from lab.processes import popen_user, run_user, wait_for
 
-SECONDS = float(os.environ.get("PGQUORUM_OVERLOAD_SECONDS", "600"))
+SECONDS = float(os.environ.get("PGQUORUM_TEST_DURATION", "600"))
 
 STORM = """
 import socket, sys

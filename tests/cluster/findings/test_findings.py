@@ -262,7 +262,7 @@ def test_a_switchover_shows_nothing_wrong_before_its_request_arrives(make_cluste
 def test_healthy_cluster_with_contention_shows_nothing_wrong(make_cluster):
     """Many sessions wait all the time, as they are meant to. No switchover ends their waits here."""
     cluster = init_cluster(make_cluster, options=("--ttl", "30"))
-    primary, seconds = cluster.primary(), int(os.environ.get("PGQUORUM_HEALTHY_SECONDS", "1800"))
+    primary, seconds = cluster.primary(), int(os.environ.get("PGQUORUM_TEST_DURATION", "1800"))
     login = environment(PGPASSWORD=cluster.nodes[0].file()["bootstrap"]["superuser"]["password"])
     server, dsn = (primary.address, primary.pg_port), primary.dsn(connect_timeout=30)
     run(Pgbench.command(*server, "-i", "-q"), env=login)
@@ -308,9 +308,9 @@ def test_healthy_cluster_with_contention_shows_nothing_wrong(make_cluster):
 
 
 def test_healthy_cluster_under_load_shows_nothing_wrong(make_cluster):
-    """PGQUORUM_HEALTHY_SECONDS sets the duration. No alarm is sent either."""
+    """PGQUORUM_TEST_DURATION sets the duration. No alarm is sent either."""
     cluster = backed_up_cluster(make_cluster)
-    end = time.monotonic() + int(os.environ.get("PGQUORUM_HEALTHY_SECONDS", "600"))
+    end = time.monotonic() + int(os.environ.get("PGQUORUM_TEST_DURATION", "600"))
     operations = [("switchover", "--force"), ("switchover", "--force"), ("restart", "--rolling", "--force"),
                   ("backup", "now")]
     with Receiver() as receiver, watching(cluster), pgbench(cluster) as transactions:

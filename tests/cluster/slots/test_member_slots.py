@@ -16,7 +16,7 @@ from lab.features.member_slots import findings, slots
 from lab.features.replicas import arrives, follows, receivers_frozen, tag
 from lab.processes import thaw, wait_for
 
-FROZEN_ROUNDS = int(os.environ.get("PGQUORUM_FROZEN_ROUNDS", "2"))
+FROZEN_ROUNDS = int(os.environ.get("PGQUORUM_TEST_ROUNDS", "2"))
 
 
 @pytest.mark.parametrize("tagged", [False, True], ids=["direct", "replicatefrom"])

@@ -13,7 +13,7 @@ from lab.features.slots import LOGICAL, create_again, ready, slots, told, wait_c
 from lab.processes import alive, thaw, wait_for
 
 # How many failovers in a row the consumer has to get over: some for each run of all tests, more by hand.
-FAILOVERS = int(os.environ.get("PGQUORUM_SLOT_FAILOVERS", "4"))
+FAILOVERS = int(os.environ.get("PGQUORUM_TEST_ROUNDS", "4"))
 # With synchronous replication, by hand as well.
 SYNCHRONOUS = os.environ.get("PGQUORUM_SLOT_SYNCHRONOUS") == "1"
 

@@ -18,7 +18,7 @@ from lab.ports import free_ports
 from lab.processes import environment, popen_user, run, wait_for
 from lab.sql import connect, query
 
-PROGRAM = os.environ.get("PGQUORUM_TEST_PGBOUNCER", "/usr/sbin/pgbouncer")
+PROGRAM = "/usr/sbin/pgbouncer"
 DEBIAN_13 = os.environ.get("PGQUORUM_TEST_PGBOUNCER13")  # scripts/dev/pgbouncer13 unpacks it
 ADMIN_PASSWORD = "console " + PASSWORD
 

@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 MUTANTS = Path(__file__).resolve().parents[1] / "mutants"
+CONTROLS = sorted(MUTANTS.parents[1].glob("jepsen/controls/*.mutant"))
 
 
 @pytest.fixture(scope="module")
@@ -17,6 +18,11 @@ def read_list():
 @pytest.mark.parametrize("name", ["list", "procedures"])
 def test_every_mutant_fits_the_code(read_list, name):
     assert len(read_list(MUTANTS / name)) == (MUTANTS / name).read_text().count("\nid: ")
+
+
+@pytest.mark.parametrize("path", CONTROLS, ids=lambda path: path.stem)
+def test_every_control_of_jepsen_fits_the_code(read_list, path):
+    assert [mutant.name for mutant in read_list(path)] == [path.stem]
 
 
 def test_a_mutant_whose_text_is_gone_is_refused(read_list, tmp_path):

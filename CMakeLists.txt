@@ -29,6 +29,9 @@ foreach(type RELWITHDEBINFO RELEASE MINSIZEREL)
   string(REPLACE "-DNDEBUG" "" CMAKE_C_FLAGS_${type} "${CMAKE_C_FLAGS_${type}}")
 endforeach()
 add_compile_options(-Wall -Wextra -Wshadow -Wconversion -Wstrict-prototypes -Wvla)
+if(CMAKE_C_COMPILER_ID STREQUAL "Clang") # its -Wconversion would refuse arithmetic on our constants, which are enums
+  add_compile_options(-Wno-enum-enum-conversion -Wno-enum-float-conversion)
+endif()
 if(PGQUORUM_WERROR) # another compiler or optimisation level has other warnings, which must not stop an owner
   add_compile_options(-Werror)
 endif()

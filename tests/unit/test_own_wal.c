@@ -87,6 +87,40 @@ static void test_comparison_finds_the_primary_behind(void **state)
     assert_int_equal(after_seconds(1).code, REASON_ahead_of_primary);
 }
 
+static struct ha_plan after_finding_another_history(void)
+{
+    struct pg_order order = {.lsn_end = 9000};
+    struct pg_result result = {.finding = PG_FOUND_TWIN, .lsn = s.pg.replayed_lsn};
+
+    step((struct ha_event){.kind = EVENT_BEGUN, .operation = PG_ORDER_CHECK_WAL, .order = &order});
+    step((struct ha_event){.kind = EVENT_SUCCEEDED, .operation = PG_ORDER_CHECK_WAL, .result = &result});
+    return after_seconds(1);
+}
+
+/* After a promotion, a standby's last restartpoint stays on the former timeline for minutes. */
+static void test_another_history_before_the_first_restartpoint(void **state)
+{
+    (void)state;
+    s.pg.control.timeline = 2;
+    after_seconds(2);
+    assert_int_not_equal(after_finding_another_history().code, REASON_ahead_of_primary);
+    s.pg.latest_end_lsn = s.pg.received_lsn = s.pg.replayed_lsn = 2000;
+    after_seconds(1);
+    assert_int_equal(after_finding_another_history().code, REASON_ahead_of_primary);
+}
+
+static void test_winner_records_its_set_while_it_fetches(void **state)
+{
+    struct ha_plan plan = {0};
+
+    (void)state;
+    scene_peer(&s, "n3")->offers_wal = true;
+    s.v.survivor = (struct survivor_wal){.phase = SURVIVOR_FETCHING, .source = "n3", .progress_ms = NOW};
+    assert_true(decide_survivor_wal(&s.v, &plan));
+    assert_string_equal(plan.upstream.name, "n3");
+    assert_true(plan.also & HA_PREPARE);
+}
+
 /* Until its first start it has a primary's pg_control, and no standby.signal. */
 static void test_base_backup_is_no_former_primary(void **state)
 {
@@ -109,6 +143,8 @@ int main(void)
         cmocka_unit_test_setup(test_standby_ahead_of_its_primary_leaves_it, setup),
         cmocka_unit_test_setup(test_wal_switch_is_replayed_before_it_is_flushed, setup),
         cmocka_unit_test_setup(test_comparison_finds_the_primary_behind, setup),
+        cmocka_unit_test_setup(test_another_history_before_the_first_restartpoint, setup),
+        cmocka_unit_test_setup(test_winner_records_its_set_while_it_fetches, setup),
         cmocka_unit_test_setup(test_base_backup_is_no_former_primary, setup),
     };
 

@@ -124,6 +124,9 @@ static void observe(struct own_wal *w, const struct ha_view *v)
     if (!runs_as_standby(pg) || pg->replayed_lsn != w->replayed_lsn || pg->replayed_lsn >= pg->received_lsn ||
         pg->replay_paused || pg->replay_delayed || pg->query_failing)
         w->replayed_ms = v->now_ms;
+    if (runs_as_standby(pg) && !pg->query_failing && pg->receiver_streaming && timeline == w->timeline &&
+        w->replayed_lsn != 0 && pg->replayed_lsn > w->replayed_lsn)
+        w->followed = true;
     observe_ahead(w, v);
     w->replayed_lsn = pg->replayed_lsn;
 }
@@ -152,8 +155,8 @@ void own_wal_advance(struct own_wal *w, const struct ha_view *v, const struct ha
         w->pid = v->pg->pid;
     } else if (event_is(e, EVENT_SUCCEEDED, PG_ORDER_CHECK_WAL) && w->asked_lsn != 0) {
         w->phase = e->result->finding == PG_FOUND_LOSSLESS ? OWN_WAL_WHOLE : OWN_WAL_DAMAGED;
-        if (e->result->finding == PG_FOUND_TWIN && pg_checkpoint_timeline(v->pg) == w->timeline) /* else past a fork */
-            w->contradicted = true;
+        if (e->result->finding == PG_FOUND_TWIN && (w->followed || pg_checkpoint_timeline(v->pg) == w->timeline))
+            w->contradicted = true; /* otherwise it may be past a fork, and need only a rewind */
         w->asked_lsn = MAX(w->asked_lsn, e->result->written_lsn);
         w->readable_lsn = e->result->lsn < w->asked_lsn ? e->result->lsn : w->asked_lsn;
         w->known_lsn = MAX(w->known_lsn, w->asked_lsn);

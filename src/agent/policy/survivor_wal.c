@@ -144,6 +144,8 @@ bool decide_survivor_wal(const struct ha_view *v, struct ha_plan *plan)
         return false;
     assert(!v->lock.requested && !ha_view_writable(v));
     plan->also |= HA_HURRY;
+    if (!v->sync.primary) /* only its record lets the winner be elected again, if it is lost meanwhile */
+        plan->also |= HA_PREPARE;
     wake_at(plan, w->progress_ms + QUIET_MS);
     if (w->phase == SURVIVOR_SEEKING) {
         say(plan, REASON_promotion_awaits_survivors);

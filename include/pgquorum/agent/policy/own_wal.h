@@ -33,6 +33,7 @@ struct own_wal {
     bool unrecovered;   /* its last start found, or its next will find, the pg_control of a running primary */
     bool lost;          /* that primary's WAL was damaged: its tables may have changes that no WAL describes */
     bool copied;        /* the data is a base backup, or was rewound, and has not been a primary's since */
+    bool followed;      /* replay has advanced on a stream of that timeline, so it is not past the fork on another */
     uint64_t ahead_ms;  /* since when replay stands beyond the end of its primary's WAL; 0 it does not */
     bool contradicted;  /* its primary has lost WAL that was replayed here, and has kept its timeline */
     struct wal_damage { /* the last that was found; it outlives the data, and serves only the findings */

@@ -154,6 +154,22 @@ static void test_synchronous_standby_keeps_its_data(void **state)
     assert_int_equal(after(0).role, HA_CLONE);
 }
 
+static void test_standby_with_less_wal_goes_first(void **state)
+{
+    (void)state;
+    s.v.sync.active = s.v.sync.needs_standby = other->counts = true;
+    other->streaming = false;
+    other->lsn = 500;
+    (void)confirm(true, false);
+    for (int listed = 0; listed < 4; listed++) {
+        s.v.sync.member = listed & 1;
+        other->in_sync = listed & 2;
+        assert_false(auto_reinit_asks(&s.v));
+    }
+    (void)after(40000);
+    assert_true(auto_reinit_asks(&s.v));
+}
+
 static void test_only_standby_keeps_its_old_data(void **state)
 {
     const struct pg_result refusal = {.err = ERR_REFUSED, .old_data_kept = true};
@@ -380,6 +396,7 @@ int main(void)
         cmocka_unit_test_setup(test_archive_gets_more_time, setup),
         cmocka_unit_test_setup(test_data_that_is_spared, setup),
         cmocka_unit_test_setup(test_synchronous_standby_keeps_its_data, setup),
+        cmocka_unit_test_setup(test_standby_with_less_wal_goes_first, setup),
         cmocka_unit_test_setup(test_only_standby_keeps_its_old_data, setup),
         cmocka_unit_test_setup(test_old_data_gives_way_unless_it_may_be_the_last_copy, setup),
         cmocka_unit_test_setup(test_half_rewound_data_keeps_lost_files, setup),

@@ -184,28 +184,34 @@ struct reinit_record auto_reinit_counted(const struct ha_view *v)
     return record;
 }
 
-static bool has_less_wal(const struct ha_view *v, const struct ha_peer *p)
+/* L60. A primary whose commits need a standby keeps the last ones in the synchronous set, even if they can never stream
+ * again. */
+static bool is_stranded(const struct ha_view *v)
 {
-    return p->in_sync && p->fresh && p->running && !p->primary && p->lsn < v->reinit.lsn;
+    return v->sync.needs_standby && wal_unobtainable(v);
 }
 
-/* L60. A primary whose commits need a standby keeps the last ones in the synchronous set, even if they can never stream
- * again. The one with less WAL is repaired first, so that the other one's copy stays meanwhile. */
-static bool is_stranded_in_set(const struct ha_view *v)
+static bool has_less_wal(const struct ha_view *v, const struct ha_peer *p)
 {
-    bool gives_way =
-        v->now_ms < v->reinit.confirmed_ms + LESS_WAL_MS && ANY_OF(v->peers, v->peers_nr, p, has_less_wal(v, p));
+    return (p->counts || p->in_sync) && p->fresh && p->running && !p->primary && p->lsn < v->reinit.lsn;
+}
 
-    return v->sync.needs_standby && wal_unobtainable(v) && !gives_way;
+/* The standby with less WAL is repaired first, whichever the set lists, so that the other one's copy stays meanwhile.
+ */
+static bool gives_way(const struct ha_view *v)
+{
+    return is_stranded(v) && v->now_ms < v->reinit.confirmed_ms + LESS_WAL_MS &&
+           ANY_OF(v->peers, v->peers_nr, p, has_less_wal(v, p));
 }
 
 /* Whether this member asks the primary for a base backup. An election may rely on a member of the synchronous set, so
  * such a member keeps its data for as long as that is usable, and the primary can release it (S17). */
 bool auto_reinit_asks(const struct ha_view *v)
 {
+    bool may_leave = !(v->sync.active && v->sync.member) || is_stranded(v);
+
     return allowed(v) && auto_reinit_needed(v) && !ha_clone_backs_off(v) && !clone_needs_operator(v) &&
-           (rewind_impossible(v) || primary_lost_wal(v) || !(v->sync.active && v->sync.member) ||
-            is_stranded_in_set(v));
+           (rewind_impossible(v) || primary_lost_wal(v) || (may_leave && !gives_way(v)));
 }
 
 static const char *reinit_cause(const struct ha_view *v)

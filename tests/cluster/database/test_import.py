@@ -388,7 +388,7 @@ def test_the_source_is_spared_and_values_keep_their_meaning(make_cluster):
     (node,) = with_long_lease(init_cluster(make_cluster, size=1)).nodes
     with old_server(node.cluster) as old:
         old.stop()
-        old.start("fsync=off", "timezone=Pacific/Auckland", "datestyle=iso,dmy")
+        old.start("fsync=off", "timezone=Pacific/Auckland", "datestyle=iso,dmy", "wal_level=logical")
         add_database(old, "comment", """
             CREATE FUNCTION note() RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RAISE LOG ''noted''; RETURN 1; END';
             CREATE INDEX ON people ((id + note())); CREATE TEXT SEARCH CONFIGURATION words (COPY = german);
@@ -403,6 +403,7 @@ def test_the_source_is_spared_and_values_keep_their_meaning(make_cluster):
             assert "own host and port" in refusal(node, address, "--check")
             assert query(address, "SELECT name, setting FROM pg_settings") == before
         with pooler(old, "session") as address:
+            assert "does not work through a pooler" in refusal(node, address, "--follow", "--check")
             made = database(node, "import", address)
         assert log.read_text().count("LOG:  noted") == calls > 0
         use = "SELECT *, current_setting('TimeZone'), current_setting('DateStyle') FROM computed"

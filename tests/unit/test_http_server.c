@@ -422,6 +422,8 @@ static void test_garbage(void **state)
         {"GET / HTTP/1.1\r\nno colon here\r\n\r\n", 400},
         {"GET / HTTP/1.1\r\nA: b\x01\r\n\r\n", 400},
         {"GET / HTTP/1.1\r\n : b\r\n\r\n", 400},
+        {"GET / HTTP/1.1\r\nA:\rxB: c\r\n\r\n", 400},   /* a bare CR ends no line */
+        {"GET / HTTP/1.1\r\nA: b\r\n c: d\r\n\r\n", 400}, /* a folded line */
         {"POST /reload HTTP/1.1\r\nContent-Length: x\r\n\r\n", 400},
         {"POST /reload HTTP/1.1\r\nContent-Length: -1\r\n\r\n", 400},
         {"POST /reload HTTP/1.1\r\nContent-Length: 1\r\nContent-Length: 2\r\n\r\n", 400},

@@ -11,6 +11,7 @@
 #include <signal.h>
 #include <spawn.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/wait.h>
@@ -162,13 +163,14 @@ static void read_lines(const struct program *p, pid_t pid, int fd)
 {
     struct line_source source = {p, pid, fd};
     FILE *stream = fopencookie(&source, "r", (cookie_io_functions_t){.read = read_source});
-    text_auto *line = NULL;
+    char *line = NULL;
     size_t size = 0;
 
     if (stream == NULL)
         return;
     for (ssize_t len = getline(&line, &size, stream); len > 0; len = getline(&line, &size, stream))
         p->line(p->ctx, line, (size_t)len);
+    free(line);
     (void)fclose(stream);
 }
 

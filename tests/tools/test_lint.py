@@ -68,11 +68,11 @@ def test_a_finding_does_not_depend_on_other_files(project):
 def test_a_file_is_checked_again_only_if_something_that_it_reads_has_changed(project, monkeypatch):
     (project / "new.c").write_text('#include "outer.h"\nint f(void)\n{\n    return 1 / DIVISOR;\n}\n')
     (project / "outer.h").write_text('#include "inner.def"\n')
-    (project / "inner.def").write_text("#define DIVISOR 1\n")
+    (project / "inner.def").write_text("#define DIVISOR 2\n")
     assert failed_checks(project) == []
 
     with monkeypatch.context() as patch:
-        broken = project / "build/clang-tidy"
+        broken = project / "build/clang-tidy-22"
         broken.write_text("#!/bin/sh\nexit 1\n")
         broken.chmod(0o755)
         patch.setenv("PATH", str(project / "build"), prepend=":")

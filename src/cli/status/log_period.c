@@ -98,7 +98,7 @@ static void read_file(const struct log_reader *reader, const char *source, const
     int fd = open_regular(path);
     FILE *file = fd >= 0 ? fdopen(fd, "r") : NULL;
     struct line_clock clock = {.now_s = -1};
-    text_auto *line = NULL;
+    char *line = NULL;
     struct stat st;
     size_t size = 0;
 
@@ -112,6 +112,7 @@ static void read_file(const struct log_reader *reader, const char *source, const
             take_line(reader, &clock, source, line);
         warn_without_times(reader, &clock, path);
     }
+    free(line);
     fclose(file);
 }
 

@@ -1,14 +1,4 @@
-add_custom_command(OUTPUT pgbouncer_ini.c
-  COMMAND ${CMAKE_COMMAND} -D INPUT=${CMAKE_SOURCE_DIR}/conf/pgbouncer-managed.ini -D OUTPUT=pgbouncer_ini.c
-          -D NAME=pgbouncer_ini -P ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
-  DEPENDS ${CMAKE_SOURCE_DIR}/conf/pgbouncer-managed.ini ${CMAKE_SOURCE_DIR}/cmake/embed.cmake VERBATIM)
-add_custom_command(OUTPUT first_start.c
-  COMMAND ${CMAKE_COMMAND} -D INPUT=${CMAKE_SOURCE_DIR}/conf/first-start.sh -D OUTPUT=first_start.c
-          -D NAME=first_start -P ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
-  DEPENDS ${CMAKE_SOURCE_DIR}/conf/first-start.sh ${CMAKE_SOURCE_DIR}/cmake/embed.cmake VERBATIM)
 add_library(cli STATIC
-  ${CMAKE_CURRENT_BINARY_DIR}/first_start.c
-  ${CMAKE_CURRENT_BINARY_DIR}/pgbouncer_ini.c
   cli.c
   backup/backup_setup.c
   backup/backup_verb.c

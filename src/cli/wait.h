@@ -15,7 +15,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#define WAIT_FOREVER UINT64_MAX
+constexpr uint64_t WAIT_FOREVER = UINT64_MAX;
 
 struct cli;
 struct wait {

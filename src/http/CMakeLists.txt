@@ -58,13 +58,6 @@ add_library(http STATIC
   status/vip.c)
 target_link_libraries(http PUBLIC agent joinprotocol dep_llhttp dashboard m)
 
-# Each page as an array of bytes.
-foreach(page IN ITEMS dashboard manual)
-  add_custom_command(OUTPUT ${page}_html.c
-    COMMAND ${CMAKE_COMMAND} -D INPUT=${CMAKE_CURRENT_SOURCE_DIR}/dashboard/${page}.html -D OUTPUT=${page}_html.c
-            -D NAME=${page}_html -P ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
-    DEPENDS dashboard/${page}.html ${CMAKE_SOURCE_DIR}/cmake/embed.cmake VERBATIM)
-endforeach()
 # The manual, so that a runbook opens on any host and without the internet.
 find_program(CMARK_GFM cmark-gfm NO_CMAKE_FIND_ROOT_PATH)
 if(NOT CMARK_GFM)
@@ -76,7 +69,7 @@ add_custom_command(OUTPUT manual_files.c
   COMMAND ${CMAKE_COMMAND} -D ROOT=${CMAKE_SOURCE_DIR} -D OUTPUT=${CMAKE_CURRENT_BINARY_DIR}/manual_files.c
           -P ${CMAKE_SOURCE_DIR}/cmake/embed_pages.cmake
   DEPENDS ${pages} ${beside} ${CMAKE_SOURCE_DIR}/cmake/embed_pages.cmake VERBATIM)
-add_library(dashboard STATIC dashboard_html.c manual_html.c manual_files.c)
+add_library(dashboard STATIC dashboard/pages.c manual_files.c)
 add_library(httpclient STATIC
   client.c)
 target_link_libraries(httpclient PUBLIC base dep_llhttp)

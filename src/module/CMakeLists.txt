@@ -10,16 +10,14 @@ add_library(commit_module MODULE alter_system.c early_login.c gate.c guard_slot.
 target_include_directories(commit_module PRIVATE ${libpq_INCLUDE_DIRS})
 add_library(wal_filter MODULE rewind/filter.c)
 
-foreach(name commit_module wal_filter)
-  set_target_properties(${name} PROPERTIES
-    COMPILE_OPTIONS "${warnings}"
-    LINK_OPTIONS "-s;-Wl,-z,relro,-z,now,--build-id=none"
-    LINK_LIBRARIES "")
-  add_custom_command(OUTPUT ${name}_bytes.c
-    COMMAND ${CMAKE_COMMAND} -D INPUT=$<TARGET_FILE:${name}> -D OUTPUT=${name}_bytes.c
-            -D NAME=${name}_bytes -P ${CMAKE_SOURCE_DIR}/cmake/embed.cmake
-    DEPENDS ${name} ${CMAKE_SOURCE_DIR}/cmake/embed.cmake VERBATIM)
-  add_library(${name}_bytes STATIC ${CMAKE_CURRENT_BINARY_DIR}/${name}_bytes.c)
-endforeach()
+set_target_properties(commit_module wal_filter PROPERTIES
+  COMPILE_OPTIONS "${warnings}"
+  LINK_OPTIONS "-s;-Wl,-z,relro,-z,now,--build-id=none"
+  LINK_LIBRARIES "")
 target_compile_options(commit_module PRIVATE -ffunction-sections -fdata-sections)
 target_link_options(commit_module PRIVATE -Wl,--gc-sections,--version-script=${CMAKE_CURRENT_SOURCE_DIR}/exports.map)
+
+add_library(embedded_modules STATIC ../pgdata/conf/module_bytes.c)
+target_compile_options(embedded_modules PRIVATE --embed-dir=${CMAKE_CURRENT_BINARY_DIR})
+set_source_files_properties(../pgdata/conf/module_bytes.c PROPERTIES OBJECT_DEPENDS
+  "${CMAKE_CURRENT_BINARY_DIR}/libcommit_module.so;${CMAKE_CURRENT_BINARY_DIR}/libwal_filter.so")

@@ -18,14 +18,15 @@ enum { FILE_SECRET = 1 << 16 };
 int file_failed(struct job *job, const char *what, const char *path); /* sets the task's error from errno */
 /* The whole file, to be freed; NULL with errno. `ret_len` may be NULL. */
 char *file_read(const char *path, size_t *ret_len);
-bool stream_read(FILE *file, size_t max, struct buf *ret); /* to its end; close *ret in any case */
+[[nodiscard]] bool stream_read(FILE *file, size_t max, struct buf *ret); /* to its end; close *ret in any case */
 mode_t final_mode(const char *path, int mode);
-int write_all(int fd, const void *bytes, size_t len); /* 0, or -1 with errno */
+[[nodiscard]] int write_all(int fd, const void *bytes, size_t len); /* 0, or -1 with errno */
 bool same_file(const char *a, const char *b);
 /* These three return false with errno. */
-bool write_synced(const char *path, const void *bytes, size_t len);
-bool file_read_at(const char *path, off_t offset, void *ret, size_t len);
-bool file_copy(const char *from, const char *to, int flags); /* with mode and times, synced; O_EXCL or O_TRUNC */
+[[nodiscard]] bool write_synced(const char *path, const void *bytes, size_t len);
+[[nodiscard]] bool file_read_at(const char *path, off_t offset, void *ret, size_t len);
+[[nodiscard]] bool file_copy(const char *from, const char *to,
+                             int flags); /* with mode and times, synced; O_EXCL or O_TRUNC */
 /* Writes a temporary file and renames it, so that readers never see half a file. Generated files need no sync: they are
  * compared and written again before every start. */
 int write_atomically(struct job *job, const char *path, const char *text, int mode, bool sync);
@@ -38,9 +39,9 @@ bool disk_has_room(const char *path, uint64_t bytes); /* true also if that is un
 bool is_mount_point(const char *path);
 /* Tries one rename that exchanges two new directories, whose paths begin with `prefix`. False with errno. */
 bool can_exchange(const char *prefix);
-bool directory_synced(const char *path); /* false with errno */
-int sync_parent(const char *path);       /* 0 or an errno value */
-int directory_empty(const char *path);   /* 1 empty but for lost+found, or missing; 0 not; -1 unreadable, errno */
+[[nodiscard]] bool directory_synced(const char *path); /* false with errno */
+[[nodiscard]] int sync_parent(const char *path);       /* 0 or an errno value */
+int directory_empty(const char *path); /* 1 empty but for lost+found, or missing; 0 not; -1 unreadable, errno */
 /* Removes the contents. With `links`, also those of a linked pg_wal and of the tablespaces. For PostgreSQL's data, call
  * data_delete() instead of this or the next. */
 int directory_clear(struct job *job, const char *path, bool links);

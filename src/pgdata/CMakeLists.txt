@@ -54,4 +54,4 @@ add_library(pgdata STATIC
   wal/wal_image.c
   wal/wal_compare.c
   wal/wal_end.c)
-target_link_libraries(pgdata PUBLIC os commit_module_bytes wal_filter_bytes dep_lz4 dep_zstd)
+target_link_libraries(pgdata PUBLIC os embedded_modules dep_lz4 dep_zstd)

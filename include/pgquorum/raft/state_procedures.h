@@ -11,7 +11,7 @@ enum { PROCEDURES_MAX = 16 };
 enum { PROCEDURE_JSON_MAX = 20000 }; /* bytes of each of a record's JSON texts */
 
 /* On disk: never renumber. */
-enum procedure_state {
+enum procedure_state : uint32_t {
     PROCEDURE_RUNNING = 0,
     PROCEDURE_PARKED = 1, /* it waits for the operator; other kinds may run meanwhile */
     PROCEDURE_SUCCEEDED = 2,

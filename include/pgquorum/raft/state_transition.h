@@ -25,14 +25,14 @@
 #include <stdint.h>
 
 /* On disk: never renumber these two. */
-enum transition_phase {
+enum transition_phase : uint32_t {
     TRANSITION_NONE = 0,
     TRANSITION_PREPARING = 1,
     TRANSITION_TRIAL = 2,
     TRANSITION_CONVERTING = 3,
     TRANSITION_UNDONE = 4,
 };
-enum transition_action {
+enum transition_action : uint32_t {
     TRANSITION_KEEP = 0,
     TRANSITION_BEGIN = 1,        /* in the data directory of a standby outside the synchronous set */
     TRANSITION_BEGIN_FORCED = 2, /* in that of any member: the operator accepts the loss of its data */

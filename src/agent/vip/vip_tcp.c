@@ -19,7 +19,7 @@
 #include <unistd.h>
 
 enum { SEND_WAIT_MS = 20 };
-#define HALF_RANGE (UINT32_C(1) << 31) /* of TCP's sequence numbers */
+constexpr uint32_t HALF_RANGE = UINT32_C(1) << 31; /* of TCP's sequence numbers */
 
 struct diag_request {
     struct nlmsghdr header;

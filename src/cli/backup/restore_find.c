@@ -34,7 +34,7 @@
 #include <unistd.h>
 
 /* Reading begins up to this much earlier, for the transactions that were open then and the page images of pg_class. */
-#define LEAD_US UINT64_C(3600000000)
+constexpr uint64_t LEAD_US = 3'600'000'000;
 
 enum { DEFAULT_MIN_ROWS = 10, ARCHIVER_MS = 30000 };
 

@@ -28,8 +28,9 @@
 
 #define FIRST_START "first-start.sh"
 
-extern const unsigned char first_start[];
-extern const unsigned long first_start_len;
+static const unsigned char first_start[] = {
+#embed "../../../conf/first-start.sh"
+};
 
 /* Writes a file into the configuration directory, and returns its path in `ret`. Takes ownership of `text`. */
 static int store(struct setup *s, const char *name, json_t *text, char ret[PG_PATH_LEN])
@@ -159,7 +160,7 @@ static int describe_database(struct container *c, json_t *bootstrap)
                           "PGQUORUM_INITDB_DIR",
                           NAME_LEN - 1);
     }
-    rv = store(s, FIRST_START, json_stringn((const char *)first_start, first_start_len), path);
+    rv = store(s, FIRST_START, json_stringn((const char *)first_start, sizeof(first_start)), path);
     if (rv != 0)
         return rv;
     json_object_update_new(section_at(bootstrap, "superuser"),

@@ -27,9 +27,9 @@
 #define DROP_IN_DIR "/etc/systemd/system/" UNIT ".d"
 #define STATE_DIR "/var/lib/pgquorum"
 
-/* conf/pgbouncer-managed.ini */
-extern const unsigned char pgbouncer_ini[];
-extern const unsigned long pgbouncer_ini_len;
+static const unsigned char pgbouncer_ini[] = {
+#embed "../../../conf/pgbouncer-managed.ini"
+};
 
 enum { LOGIN_TRIES = 10 };
 
@@ -210,7 +210,7 @@ static const char *paragraph_end(const char *at, const char *end)
 static void render_ini(const struct setup *s, struct buf *out)
 {
     const struct config_pgbouncer *config = &s->cli->config->pgbouncer;
-    const char *at = (const char *)pgbouncer_ini, *end = at + pgbouncer_ini_len, *path = config->include_file;
+    const char *at = (const char *)pgbouncer_ini, *end = at + sizeof(pgbouncer_ini), *path = config->include_file;
 
     for (const char *next; at < end; at = next) {
         next = (const char *)memchr(at, '\n', (size_t)(end - at)) + 1;

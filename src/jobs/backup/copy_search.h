@@ -41,7 +41,7 @@ void search_expect(struct search *s, uint64_t from, uint64_t to);
 /* For a wal_source; `ctx` is the search. */
 int search_open_segment(void *ctx, uint64_t segment);
 
-#define ANYWHERE UINT64_MAX
+constexpr uint64_t ANYWHERE = UINT64_MAX;
 /* The last segment that has a commit well before the target, or else `low`. It is expected within `step` segments of
  * `high`, or ANYWHERE. */
 uint64_t search_bisect(struct search *s, uint64_t low, uint64_t high, uint64_t step);

@@ -9,7 +9,7 @@
 #include "pgdata/files/upgrade_files.h"
 #include "pgquorum/agent/postgres.h"
 
-enum record_kind {
+enum record_kind : uint8_t {
     RECORD_DIRECTORY = 'd', /* also a tablespace, which each member has at a place of its own */
     RECORD_FILE = 'f',      /* `size` bytes, of which the first `sent` follow; the others are zero */
     RECORD_RELATION = 'r',  /* is linked to `source` in the old directory, whose tree_relation_length() is `size` */

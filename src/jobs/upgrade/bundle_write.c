@@ -105,7 +105,7 @@ static int put(struct writer *w, struct record r)
 {
     r.source = r.source != NULL ? r.source : "";
     buf_u32(&w->out, (uint32_t)(1 + 4 + strlen(r.path) + 4 + strlen(r.source) + 8 + 8));
-    buf_u8(&w->out, (uint8_t)r.kind);
+    buf_u8(&w->out, r.kind);
     buf_str(&w->out, r.path);
     buf_str(&w->out, r.source);
     buf_u64(&w->out, r.size);

@@ -19,10 +19,10 @@ struct channel {
 };
 
 /* Both wait for the peer's job for as long as it takes. The second also waits for its first bytes. */
-bool channel_connect(struct channel *c);
-bool channel_accept(struct channel *c);
-bool channel_write(struct channel *c, const void *bytes, size_t len);
-size_t channel_read(struct channel *c, void *bytes, size_t max); /* 0 with a message */
+[[nodiscard]] bool channel_connect(struct channel *c);
+[[nodiscard]] bool channel_accept(struct channel *c);
+[[nodiscard]] bool channel_write(struct channel *c, const void *bytes, size_t len);
+[[nodiscard]] size_t channel_read(struct channel *c, void *bytes, size_t max); /* 0 with a message */
 /* Waits until the receiver has closed the connection. A process that ends earlier may reset it, and lose the tail. */
 void channel_drain(struct channel *c);
 void channel_close(struct channel *c);

@@ -25,8 +25,7 @@ static bool restore_segment(const char *directory, const char *partial, const ch
     snprintf(to, sizeof(to), "%s/%.24s", directory, partial);
     snprintf(done, sizeof(done), "%s/archive_status/%.24s.done", directory, partial);
     snprintf(temporary, sizeof(temporary), "%s/%s", directory, temporary_name);
-    restored = file_copy(from, temporary, O_TRUNC) && write_synced(done, "", 0);
-    sync_parent(done);
+    restored = file_copy(from, temporary, O_TRUNC) && write_synced(done, "", 0) && sync_parent(done) == 0;
     restored = restored && renameat2(AT_FDCWD, temporary, AT_FDCWD, to, RENAME_NOREPLACE) == 0;
     (void)unlink(temporary);
     return restored;

@@ -2,6 +2,8 @@
 
 #include "pgdata/wal/wal_format.h"
 
+#include <stdckdint.h>
+
 enum {
     BLOCK_FORK_MASK = 0x0F,
     BLOCK_HAS_IMAGE = 0x10,
@@ -120,9 +122,12 @@ bool wal_decode(const uint8_t *body, size_t len, unsigned major, struct wal_part
 
 static struct reader read_array(struct reader *r, bool present, size_t item_len)
 {
-    size_t len = present ? reader_u32(r) * item_len : 0;
-    const uint8_t *bytes = reader_bytes(r, len);
+    size_t len = 0;
+    const uint8_t *bytes;
 
+    if (present && ckd_mul(&len, reader_u32(r), item_len))
+        r->failed = true;
+    bytes = reader_bytes(r, len);
     return (struct reader){.at = bytes, .left = r->failed ? 0 : len};
 }
 

@@ -53,6 +53,6 @@ enum {
     HASH_DELETE = 0x90,
 };
 
-#define POSTGRES_EPOCH_US UINT64_C(946684800000000)
+constexpr uint64_t POSTGRES_EPOCH_US = 946'684'800'000'000;
 
 #endif

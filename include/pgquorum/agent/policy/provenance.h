@@ -12,7 +12,7 @@
  * Invariant S210: the file is synced before PostgreSQL is promoted, starts as a primary, or stops waiting for its last
  * synchronous standby. Any other update that a power cut undoes is either found again, or leaves more doubt. */
 
-#define GENERATION_SUPERSEDED UINT64_MAX
+constexpr uint64_t GENERATION_SUPERSEDED = UINT64_MAX;
 
 struct log_mark {
     uint64_t proposer, index; /* state_last_proposal() */

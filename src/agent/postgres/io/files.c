@@ -127,8 +127,8 @@ static int do_rename(struct files *files, const struct file_action *a)
         return errno == ENOENT ? 0 : file_failed(&files->job, "inspect", a->path);
     if (rename(a->path, a->other) != 0)
         return file_failed(&files->job, "rename", a->path);
-    sync_parent(a->other); /* a marker that follows may be on another disk */
-    return 0;
+    /* A marker that follows may be on another disk. */
+    return sync_parent(a->other) == 0 ? 0 : file_failed(&files->job, "sync the directory of", a->other);
 }
 
 /* PostgreSQL respects a socket's lock file while any process has the PID in it, even a zombie or an unrelated one.
@@ -248,7 +248,8 @@ static int do_action(struct files *files, const struct file_action *a)
             return do_claim(files, a);
         if (file_unlink(&files->job, a->path) != 0)
             return files->job.err;
-        sync_parent(a->path);
+        if (sync_parent(a->path) != 0 && errno != ENOENT)
+            return file_failed(&files->job, "sync the directory of", a->path);
         return 0;
     case FILE_NO_SERVER:
         return do_no_server(files, a);

@@ -190,7 +190,8 @@ static int clear_recorded(struct files *files, const struct file_action *action)
     free(text);
     if (job->err == 0 && unlink(record) != 0)
         file_failed(job, "remove", record);
-    sync_parent(record);
+    if (job->err == 0 && sync_parent(record) != 0)
+        file_failed(job, "sync the directory of", record);
     return job->err;
 }
 

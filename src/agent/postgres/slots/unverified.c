@@ -69,9 +69,8 @@ static void drop_run(struct job *job)
             continue;
         copy_path(&drop->copies, i, "", path);
         copy_path(&drop->copies, i, ".tmp", dropped);
-        if (rename(path, dropped) != 0)
+        if (rename(path, dropped) != 0 || sync_parent(path) != 0)
             (void)file_failed(job, "drop the slot copy", path);
-        sync_parent(path);
     }
 }
 

@@ -421,7 +421,7 @@ def test_old_rows_never_go_to_new_rows_with_their_keys(make_cluster):
 
     with step("the manual's statements insert the old rows with new keys"):
         said = table(cluster, "overtaken_orders")
-        page = Path(__file__).parents[3].joinpath("docs/restore/rows.md#warnings").read_text()
+        page = Path(__file__).parents[3].joinpath("docs/restore/rows.md").read_text()
         recipe = re.search(r"```sql\n(BEGIN;.*?)```", page, re.S)[1]
         recipe = recipe.replace("restored_20260314_103107", restored_name(said).split(".")[0])
         app.sql(recipe.replace("customers", "overtaken").replace("orders", "overtaken_orders"))

@@ -31,7 +31,7 @@ def benchmarks(*lines: str) -> Command:
 # Needs
 VERSIONS = "pg12 pg13 pg14 pg15 pg16 pg17 pg18 pg19"
 UPGRADE = "pg15 pg17 pg18"  # the scenario goes to 18 from the version of Debian 12 or 13
-NODES = (f"models {RELEASES} minio node-postgres drivers haproxy13 "
+NODES = (f"models {RELEASES} minio node-postgres drivers haproxy13 patroni4 patroni5 "
          f"pgbackrest13 pgbouncer13 --browser --drivers --extensions --wal-e wal-e schemas {VERSIONS}")
 HOSTS = "program packaged --hosts minio"
 

@@ -54,6 +54,8 @@ TOOLS = {
     "wal2json": Tool("", "PGQUORUM_TEST_WAL2JSON", "{cache}/wal2json"),
     "schemas": Tool("", "PGQUORUM_TEST_SCHEMAS", "{cache}/schemas"),
     "wal-e": Tool("", "PGQUORUM_TEST_WAL_E", "{cache}/wal-e/bin/wal-e"),
+    "patroni4": Tool("", "PGQUORUM_TEST_PATRONI4", "{cache}/patroni4/bin", "scripts/dev/patroni-wheel"),
+    "patroni5": Tool("", "PGQUORUM_TEST_PATRONI5", "{cache}/patroni5/bin", "scripts/dev/patroni-wheel"),
     "haproxy13": Tool("", "PGQUORUM_TEST_HAPROXY13", "{cache}/haproxy13/haproxy", UNPACKER),
     "pgbouncer13": Tool("", "PGQUORUM_TEST_PGBOUNCER13", "{cache}/pgbouncer13/pgbouncer", UNPACKER),
     "pgbackrest13": Tool("", "PGQUORUM_TEST_PGBACKREST13", "{cache}/pgbackrest13/pgbackrest", UNPACKER),

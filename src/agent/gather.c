@@ -338,6 +338,9 @@ static void gather_cluster(const struct agent *a, struct ha_view *v)
         v->request.id = 0; /* its end is on the way: it must not begin any more */
     v->cluster.request_due = v->request.id != 0 && s->request.scheduled_at_us <= v->wall_us &&
                      !(a->dynconf.pause && s->request.scheduled_at_us != 0);
+    snprintf(v->cluster.request_site, NAME_LEN, "%s", v->cluster.request_due ? request_site(&s->request) : "");
+    if (request_site(&s->request)[0] != 0)
+        v->request.candidate[0] = 0;
     v->raft.founders_nr = dcs_identity(a->cfg.dcs)->founders_nr;
 }
 

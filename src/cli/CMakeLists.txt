@@ -122,6 +122,7 @@ add_library(cli STATIC
   membership/takeover_verb.c
   membership/remove_verb.c
   migrate/migrate_file.c
+  migrate/migrate_keys.c
   migrate/migrate_patroni.c
   migrate/migrate_postgres.c
   migrate/migrate_verb.c

@@ -16,6 +16,7 @@
 static const struct cli_option list_options[] = {
     {'e', "extended", NULL, "Show all columns"},
     {'t', "timestamp", NULL, "Print the time first"},
+    {0, "site", "NAME", "Show only the members in this site"},
     FORMAT_OPTION,
     WATCH_OPTIONS,
     GROUP_OPTION,
@@ -83,6 +84,7 @@ static const struct cli_option rotate_options[] = {
 };
 static const struct cli_option failover_options[] = {
     {0, "candidate", "NAME", "Name of the new leader"},
+    {0, "site", "NAME", "Accept only a candidate in this site"},
     {0, "unfenced", "HOLDER", "In pause or failsafe mode: take the lock from HOLDER, which may stay writable"},
     FORCE_OPTION,
     RESULT_OPTION,
@@ -387,6 +389,7 @@ static const struct cli_option migrate_options[] = {
     {0, "raft-password-file", "FILE", "The shared secret; default raft.password beside the output"},
     {0, "raft-data-dir", "DIRECTORY", "This node's raft.data_dir"},
     {0, "witness", "HOST:PORT", "Raft address of an additional voter without PostgreSQL"},
+    {0, "ignore-key", "KEY", "Go on although pgquorum ignores this key of Patroni's configuration" REPEATS},
     OPTIONS_END,
 };
 static const struct cli_option generate_options[] = {
@@ -398,6 +401,7 @@ static const struct cli_option demote_options[] = {
     {0, "port", "PORT", "Its port, or one for each host"},
     {0, "restore-command", "COMMAND", "Fetches WAL from the remote cluster's archive"},
     {0, "primary-slot-name", "NAME", "Slot on the remote primary"},
+    {0, "application-name", "NAME", "What the remote primary calls this cluster, whichever member streams from it"},
     {0, "accept-data-loss", NULL, "Demote although the other cluster may lack commits of this one"},
     FORCE_OPTION,
     GROUP_OPTION,

@@ -4,6 +4,7 @@ target_sources(core PRIVATE
   cluster_vip.c
   config_address.c
   config_keys.c
+  cross_site.c
   default_mode.c
   dynconf.c
   dynconf_copy.c

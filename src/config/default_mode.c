@@ -16,8 +16,8 @@ bool mode_is_named(const json_t *document)
 static const char *parameter(const json_t *document, const json_t *local, const char *name)
 {
     const json_t *dynamic = json_object_get(document, "postgresql");
-    const json_t *by_precedence[] = {json_object_get(local, "parameters_primary"),
-                                     json_object_get(dynamic, "parameters_primary"),
+    const json_t *own = json_given(local, "parameters_primary");
+    const json_t *by_precedence[] = {own != NULL ? own : json_object_get(dynamic, "parameters_primary"),
                                      json_object_get(local, "parameters"), json_object_get(dynamic, "parameters")};
 
     EACH_OF(by_precedence, LENGTH_OF(by_precedence), section) {

@@ -11,6 +11,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/limits.h"
 #include "pgquorum/config/cluster_vip.h"
+#include "pgquorum/config/cross_site.h"
 #include "pgquorum/config/dynconf_entries.h"
 #include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/config/key_error.h"
@@ -495,6 +496,10 @@ static void settle_ttl(struct dynconf *d, struct buf *warnings)
 /* What two keys say together. */
 static void settle(struct dynconf *d, struct buf *warnings)
 {
+    char errmsg[ERRMSG_LEN];
+
+    if (warnings != NULL && !cross_site_is_settled(d->document, errmsg))
+        buf_printf(warnings, "%s\n", errmsg);
     settle_ttl(d, warnings);
     if (d->retry_timeout_ms > d->ttl_ms) {
         warn_value(warnings, "retry_timeout", d->retry_timeout_ms / 1000, d->ttl_ms / 1000,

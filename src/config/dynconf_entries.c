@@ -64,7 +64,7 @@ static void check_entry(const char *prefix, const char *path, const json_t *entr
 }
 
 /* The paths in `ignore_slots` have no index, so a stored fault stays the same when its entry moves. */
-static json_t *find_faults(const json_t *document)
+json_t *dynconf_entries_faults(const json_t *document)
 {
     json_t *faults = json_array();
     char path[2 * NAME_LEN];
@@ -82,7 +82,7 @@ static json_t *find_faults(const json_t *document)
 
 void dynconf_entries_warn(const json_t *document, struct buf *warnings)
 {
-    json_auto_t *faults = find_faults(document);
+    json_auto_t *faults = dynconf_entries_faults(document);
 
     EACH_ITEM(faults, fault) {
         const char *path = member_text(fault, "path");
@@ -102,7 +102,7 @@ static bool is_listed(const json_t *faults, const json_t *fault)
 
 bool dynconf_new_entries_valid(const json_t *before, const json_t *after, char *errmsg)
 {
-    json_auto_t *stored = find_faults(before), *faults = find_faults(after);
+    json_auto_t *stored = dynconf_entries_faults(before), *faults = dynconf_entries_faults(after);
 
     EACH_ITEM(faults, fault) {
         if (member_flag(fault, "mistake") && !is_listed(stored, fault))

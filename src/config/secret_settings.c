@@ -115,7 +115,7 @@ static enum secrecy classify(const char *section, const char *name, const json_t
         return SECRECY_ALL;
     if (key->type == KEY_SECTION || holds_parameters(path) || same_text(path, "notify"))
         return json_is_object(value) ? SECRECY_SECTION : SECRECY_ALL;
-    if (key->type == KEY_LINES)
+    if (key->type == KEY_LINES && !starts_with(path, "postgresql.pg_hosts")) /* those lines have commands */
         return SECRECY_RULES;
     return type_is_harmless(key->type) && config_key_valid(key, value) ? SECRECY_NONE : SECRECY_ALL;
 }

@@ -52,7 +52,7 @@ enum {
     HTTP_FRESH_MS = 2000,  /* a status younger than this counts as "answers" */
 };
 
-#define HTTP_PATRONI_VERSION_METRIC "040104" /* PATRONI_VERSION as a metric has it */
+#define HTTP_PATRONI_VERSION_METRIC "050000" /* PATRONI_VERSION as a metric has it */
 
 enum http_method {
     HTTP_METHOD_OTHER,
@@ -83,6 +83,7 @@ struct http_request {
     const char *authorization; /* NULL: no such header */
     const char *if_match;      /* NULL: no such header */
     const char *origin, *host; /* NULL: no such header */
+    const char *user_agent;    /* NULL: no such header */
     bool has_length;           /* Content-Length was given */
     const char *body;
     size_t body_len;
@@ -134,6 +135,7 @@ enum header {
     HEADER_ORIGIN,
     HEADER_HOST,
     HEADER_MEMBER,
+    HEADER_USER_AGENT,
     HEADER_NR
 };
 enum { FIELD_LEN = 24 }; /* longer than any header name we look for */
@@ -429,7 +431,7 @@ void api_readiness(struct http_request *r);
 void api_may_stop(struct http_request *r);
 void api_read(struct http_request *r, void (*answer)(struct http_request *r));
 void api_cluster(struct http_request *r);
-json_t *cluster_document(struct http *h); /* NULL: out of memory */
+json_t *cluster_document(const struct http_request *r); /* NULL: out of memory */
 json_t *member_replay_lag(const struct http *h, const struct agent_member *m); /* as in /cluster; NULL unknown */
 void api_events(struct http_request *r);
 void api_explain(struct http_request *r);

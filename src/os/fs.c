@@ -6,10 +6,12 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <libgen.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <sys/sendfile.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
@@ -160,6 +162,37 @@ int write_atomically(struct job *job, const char *path, const char *text, int mo
     else if (sync && sync_parent(path) == EIO) /* some file systems and permissions allow no fsync of a directory */
         rv = file_failed(job, "sync the directory of", path);
     return rv;
+}
+
+/* Follows links to a regular file, or to where one may be created. False if `path` is no such link. */
+static bool find_link_target(const char *path, char ret[PG_PATH_LEN])
+{
+    char link[PG_PATH_LEN], directory[PG_PATH_LEN];
+    struct stat st;
+
+    snprintf(ret, PG_PATH_LEN, "%s", path);
+    for (unsigned followed = 0; followed < MAXSYMLINKS; followed++) {
+        ssize_t len = readlink(ret, link, sizeof(link) - 1);
+
+        memcpy(directory, ret, strlen(ret) + 1);
+        if (len < 0) {
+            return followed > 0 && (stat(ret, &st) != 0 || S_ISREG(st.st_mode)) &&
+                   access(dirname(directory), W_OK) == 0;
+        }
+        link[len] = '\0';
+        if (path_join(ret, link[0] == '/' ? "" : dirname(directory), link)[0] == '\0')
+            return false;
+    }
+    return false;
+}
+
+int write_through_link(struct job *job, const char *path, const char *text, int mode, bool sync)
+{
+    char target[PG_PATH_LEN];
+
+    if (!find_link_target(path, target))
+        return write_atomically(job, path, text, mode, sync);
+    return write_atomically(job, target, text, mode != 0 ? (int)final_mode(path, mode) | FILE_SECRET : 0, sync);
 }
 
 void real_path(const char *path, char ret[PG_PATH_LEN])

@@ -30,6 +30,10 @@ bool same_file(const char *a, const char *b);
 /* Writes a temporary file and renames it, so that readers never see half a file. Generated files need no sync: they are
  * compared and written again before every start. */
 int write_atomically(struct job *job, const char *path, const char *text, int mode, bool sync);
+/* The same for a configuration file, which the operator may have made a symbolic link: it writes the target. If the
+ * target's directory is not writable, it replaces the link, since a reader could see half of a file written in place.
+ * Not for root, nor for a copy of a data directory, whose links lead to the original's files. */
+int write_through_link(struct job *job, const char *path, const char *text, int mode, bool sync);
 /* The path without links, or unchanged if it cannot be resolved. ret may be path. */
 void real_path(const char *path, char ret[PG_PATH_LEN]);
 /* Returns `ret`, which is "" if the path is too long. */

@@ -19,6 +19,7 @@ FEATURES = {
     "no_failover_slots": (15, 12, 13, 14, 16),
     "oauth": (18, 19),
     "server_compression": (15, 16, 17, 18, 19),
+    "sni": (19,),
     "stored_clusters": (15,),  # lab/features/stored.py
     "summarize_wal": (17, 18, 19),
     "syncfs": (15, 14, 16, 17, 18, 19),

@@ -51,7 +51,7 @@ def patronis_programs_are_links(cluster, leader, writers):
     patroni, patronictl = (Path(cluster.directory, name) for name in ("patroni", "patronictl"))
     for link in (patroni, patronictl):
         link.symlink_to(cluster.binary)
-    assert run([patroni, "--version"]).stdout.startswith("patroni 4.")
+    assert run([patroni, "--version"]).stdout.startswith("patroni 5.")
     run([patroni, "--validate-config", leader.config_path])
     run([patroni, "-i", leader.config_path, "--validate-config"])
     assert yaml.safe_load(run([patroni, "--generate-sample-config"]).stdout)["bootstrap"]["dcs"]["ttl"]

@@ -794,7 +794,7 @@ static void test_status_primary(void **state)
         "\"database_system_identifier\": \"7012345678901234567\", \"pending_restart\": true, "
         "\"pending_restart_reason\": {\"max_connections\": {\"old_value\": \"100\", "
         "\"new_value\": \"101\"}}, \"scheduled_restart\": {\"schedule\": \"" FUTURE
-        "\", \"role\": \"primary\"}, \"patroni\": {\"version\": \"4.1.4\", \"scope\": \"batman\", "
+        "\", \"role\": \"primary\"}, \"patroni\": {\"version\": \"5.0.0\", \"scope\": \"batman\", "
         "\"name\": \"n0\"}, \"pgquorum\": {\"version\": \"" PGQUORUM_VERSION
         "\", \"reason\": \"no action. I am a test\", \"reason_code\": \"leader\", \"epoch\": 1, \"reinit_dropped\": false}}");
     json_decref(doc);
@@ -826,7 +826,7 @@ static void test_status_replica(void **state)
         "4, \"replication_state\": \"streaming\", \"quorum_standby\": true, \"cluster_unlocked\": "
         "true, \"dcs_last_seen\": 1700000000, \"database_system_identifier\": "
         "\"7012345678901234567\", \"watchdog_failed\": true, \"patroni\": {\"version\": "
-        "\"4.1.4\", \"scope\": \"batman\", \"name\": \"n0\"}, \"pgquorum\": {\"version\": "
+        "\"5.0.0\", \"scope\": \"batman\", \"name\": \"n0\"}, \"pgquorum\": {\"version\": "
         "\"" PGQUORUM_VERSION "\", \"reason\": \"no action. I am a test\", \"reason_code\": \"leader\", \"epoch\": 2, \"reinit_dropped\": false}}");
     json_decref(doc);
 

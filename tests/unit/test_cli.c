@@ -1459,14 +1459,14 @@ static void state_and_version(void **state)
     on(f, "GET", "/state?key=leader&consistent=true", 200, "\"n1\"", NULL);
     on(f, "GET", "/state?key=nope&consistent=true", 404, "there is no key nope", NULL);
     on(f, "GET", "/patroni", 200,
-       "{\"server_version\": 150004, \"patroni\": {\"version\": \"4.1.4\"}}", NULL);
+       "{\"server_version\": 150004, \"patroni\": {\"version\": \"5.0.0\"}}", NULL);
     on(f, "GET", "/patroni", 503, "{}", NULL);
     assert_run(f, 0, "", "state", "{\n  \"leader\": \"n1\"\n}\n", "");
     assert_run(f, 0, "", "state leader", "\"n1\"\n", "");
     assert_run(f, 1, "", "state nope", "", "Error: there is no key nope\n");
     assert_run(f, 0, "", "version", "pgquorum version " PGQUORUM_VERSION "\n", "");
     assert_run(f, 0, "", "version demo",
-               "pgquorum version " PGQUORUM_VERSION "\n\nn1: Patroni 4.1.4 PostgreSQL 15.4\n"
+               "pgquorum version " PGQUORUM_VERSION "\n\nn1: Patroni 5.0.0 PostgreSQL 15.4\n"
                "n2: failed to get version: status code=503\n",
                "");
 }
@@ -1872,7 +1872,7 @@ static void cluster_name_is_optional(void **state)
     serve(f, CLUSTER, STATE);
     on(f, "POST", "/reinitialize", 200, "started", NULL);
     on(f, "GET", "/patroni", 200,
-       "{\"patroni\": {\"version\": \"4.1.4\"}, \"pgquorum\": {\"version\": \"7.8.9\"}, \"server_version\": 150004}", NULL);
+       "{\"patroni\": {\"version\": \"5.0.0\"}, \"pgquorum\": {\"version\": \"7.8.9\"}, \"server_version\": 150004}", NULL);
     assert_run(f, 1, "\n", "reload n2", TABLE SURE "reload members n2? [y/N]: ", "Error: Aborted reload\n");
     assert_run(f, 1, "\n", "reload", TABLE SURE "reload members n1, n2? [y/N]: ", "Error: Aborted reload\n");
     assert_run(f, 1, "\n", "restart n2 --scheduled now", NULL, "Error: Aborted restart\n");

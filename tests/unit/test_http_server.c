@@ -890,7 +890,7 @@ static void test_reconfigure(void **state)
     while (rig.http->setting_up)
         rig_turn(&rig);
     rig_ask(&rig, "GET", "/", NULL, NULL, &r);
-    assert_string_equal(reply_header(&r, "Server", value), "Patroni/4.1.4");
+    assert_string_equal(reply_header(&r, "Server", value), "Patroni/5.0.0");
     reply_close(&r);
 
     snprintf(rig.config.restapi.listen, 32, "192.0.2.1:%d", port); /* not ours: the old one stays */

@@ -13,7 +13,7 @@
 static const struct {
     const char *name, *type, *primary, *replica;
 } metrics[] = {
-    {"patroni_version", "gauge", "040104", "040104"},
+    {"patroni_version", "gauge", "050000", "050000"},
     {"patroni_postgres_running", "gauge", "1", "1"},
     {"patroni_postmaster_start_time", "gauge", "1700000000.123456", "1700000000.123456"},
     {"patroni_primary", "gauge", "1", "0"},

@@ -118,8 +118,10 @@ static void test_spelling(void **state)
 /* What guc-file.l cannot read as a name must not reach the file: the server would not start any more. */
 static void test_roles(void **state)
 {
-    json_t *local = json("{\"parameters\": {\"work_mem\": \"1MB\"}, \"parameters_replica\": {\"work_mem\": \"2MB\"}}");
-    json_t *dynamic = json("{\"parameters_replica\": {\"work_mem\": \"3MB\", \"max_connections\": 200},"
+    json_t *local = json("{\"parameters\": {\"work_mem\": \"1MB\"}, \"parameters_replica\": {\"work_mem\": \"2MB\","
+                         " \"max_connections\": 200, \"recovery_min_apply_delay\": \"1h\"}}");
+    json_t *dynamic = json("{\"parameters_replica\": {\"work_mem\": \"3MB\", \"temp_buffers\": \"9MB\"},"
+                           " \"standby_feedback\": true, \"recovery_conf\": {\"restore_command\": \"x\"},"
                            " \"parameters_primary\": {\"work_mem\": \"4MB\"},"
                            " \"parameters_standby_leader\": {\"fsync\": false}}");
     struct pgconf_in in = base_in();
@@ -139,8 +141,18 @@ static void test_roles(void **state)
     assert_string_equal(value(p, "work_mem"), "2MB");
     assert_string_equal(value(p, "max_connections"), "100");
     assert_non_null(strstr(buf_cstr(&warnings), "max_connections"));
+    assert_string_equal(value(p, "temp_buffers"), "(none)");         /* the member's own section replaces the other */
+    assert_string_equal(value(p, "hot_standby_feedback"), "(none)"); /* as with any delay */
+    json_decref(p);
+    p = pgconf_recovery(&in);
+    assert_string_equal(value(p, "recovery_min_apply_delay"), "1h");
+    assert_string_equal(value(p, "restore_command"), "(none)");
     json_decref(p);
     in.remote = true;
+    p = pgconf_recovery(&in);
+    assert_string_equal(value(p, "recovery_min_apply_delay"), "(none)");
+    assert_string_equal(value(p, "restore_command"), "x");
+    json_decref(p);
     p = pgconf_parameters(&in, NULL);
     assert_string_equal(value(p, "work_mem"), "1MB");
     assert_string_equal(value(p, "fsync"), "off");

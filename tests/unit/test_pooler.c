@@ -578,7 +578,7 @@ static void assert_rule(const char *rule, bool exact, const char *expected)
     char include[] = "/d/databases.ini", found[256];
     json_t *dynamic = json_pack("{s:[s]}", "pg_hba", rule), *hosts = json_pack("[s]", "10.0.0.1/32");
     unsigned inexact;
-    json_t *files = access_files(&(struct config){.pgbouncer.include_file = include}, dynamic, hosts, false, &inexact);
+    json_t *files = pooler_files(&(struct config){.pgbouncer.include_file = include}, dynamic, hosts, false, &inexact);
 
     snprintf(found, sizeof(found), "%s", strchr(member_text(files, ACCESS_RULES), '\n') + 1);
     for (char *at = found; *at != '\0'; at++) {
@@ -628,7 +628,7 @@ static void assert_pooling(const char *mode, const char *dynamic_text, const cha
     char include[] = "/d/databases.ini";
     struct config config = {.pgbouncer = {.include_file = include, .pool_mode = (char *)(uintptr_t)mode}};
     json_auto_t *dynamic = json_loads(dynamic_text, 0, NULL), *hosts = json_array();
-    json_auto_t *files = access_files(&config, dynamic, hosts, false, &(unsigned){0});
+    json_auto_t *files = pooler_files(&config, dynamic, hosts, false, &(unsigned){0});
     const char *found = strstr(member_text(files, PGBOUNCER_SETTINGS_FILE), reset);
 
     assert_non_null(found);

@@ -149,7 +149,72 @@ static void test_clone_source_in_own_site(void **state)
     s.v.peers[1].clonefrom = true;
     assert_string_equal(copied(&s), "n2");
     s.v.cluster.site_mode = SITES_LABELS;
+    assert_string_equal(copied(&s), "n2");
+}
+
+static void test_clone_source_with_sites_as_labels(void **state)
+{
+    struct scene s;
+    struct ha_peer *n3 = &s.v.peers[1], *n4 = &s.v.peers[2];
+
+    (void)state;
+    setup_sites(&s);
+    s.v.cluster.site_mode = SITES_LABELS;
     assert_string_equal(copied(&s), "n3");
+    n4->clonefrom = true;
+    assert_string_equal(copied(&s), "n4");
+    strcpy(n4->site, "east"); /* the site counts for more than the tag */
+    assert_string_equal(copied(&s), "n3");
+    n3->replay_delayed = true; /* without a source here, the tag still spares the primary */
+    assert_string_equal(copied(&s), "n4");
+    n4->clonefrom = false;
+    assert_string_equal(copied(&s), "n2");
+    n3->replay_delayed = false;
+    s.v.site[0] = n3->site[0] = 0; /* no site is not a common one */
+    assert_string_equal(copied(&s), "n2");
+}
+
+static void test_the_former_primarys_site_wins_a_tie(void **state)
+{
+    struct scene s;
+    struct ha_peer *west = &s.v.peers[1], *east = &s.v.peers[2];
+
+    (void)state;
+    setup_sites(&s);
+    s.v.cluster.site_mode = SITES_LABELS;
+    s.v.lock.phase = LOCK_FREE;
+    strcpy(east->site, "east");
+    west->priority = 9;
+    candidate_place(&s.v, west);
+    candidate_place(&s.v, east);
+    assert_true(eligibility_ranks_before(&s.v, east, west) && ranking_before_planned(east, west));
+    assert_false(eligibility_ranks_before(&s.v, west, east));
+    west->lsn++;
+    s.v.sync.active = west->in_sync = east->in_sync = true; /* with a site_mode, the east would pass it over */
+    assert_true(eligibility_ranks_before(&s.v, west, east) && ranking_before_planned(west, east));
+    west->lsn--;
+    s.v.cluster.home[0] = 0;
+    candidate_place(&s.v, west);
+    candidate_place(&s.v, east);
+    assert_true(eligibility_ranks_before(&s.v, west, east));
+}
+
+static void test_switchover_to_a_site(void **state)
+{
+    struct scene s;
+
+    (void)state;
+    setup_standby_cluster(&s);
+    strcpy(s.v.peers[2].site, "west");
+    s.v.request = (struct state_request){.id = 9, .kind = REQUEST_SWITCHOVER};
+    s.v.cluster.request_due = true;
+    assert_string_equal(decide(&s).successor, "n2");
+    strcpy(s.v.cluster.request_site, "west");
+    assert_string_equal(decide(&s).successor, "n4");
+    s.v.peers[2].nofailover = true;
+    assert_true(decide(&s).also & HA_CLEAR_REQUEST);
+    assert_false(decide(&s).also & HA_RELEASE);
+    close_scene(&s);
 }
 
 /* The relay of n4, while PostgreSQL does not run here. */
@@ -492,6 +557,9 @@ int main(void)
         cmocka_unit_test(test_cascade),
         cmocka_unit_test(test_clone_source),
         cmocka_unit_test(test_clone_source_in_own_site),
+        cmocka_unit_test(test_clone_source_with_sites_as_labels),
+        cmocka_unit_test(test_the_former_primarys_site_wins_a_tie),
+        cmocka_unit_test(test_switchover_to_a_site),
         cmocka_unit_test(test_relay),
         cmocka_unit_test(test_damaged_member_is_no_source),
         cmocka_unit_test(test_a_clean_standby_is_awaited_briefly),

@@ -21,7 +21,7 @@ enum {
     FRAME_LEN_MAX = 8 << 20,
 };
 
-#define PATRONI_VERSION "4.1.4" /* whose interfaces are kept; what we say when asked for Patroni's version */
+#define PATRONI_VERSION "5.0.0" /* whose interfaces are kept; what we say when asked for Patroni's version */
 enum { PORT_LEN = 16 };
 
 #endif

@@ -65,6 +65,7 @@ struct dynconf {
         unsigned days;              /* on which it opens: a bit for each, from Sunday; 0 all */
         unsigned start_s, length_s; /* UTC */
     } window;                       /* ours: maintenance_window; zero = none */
+    bool manages_awaited_slots;   /* manage_synchronized_standby_slots: also without a declared logical slot */
     bool slots_strict;            /* ours: nobody takes over who would lose a declared slot */
     bool slots_automatic;         /* ours: the primary declares lasting logical slots */
     json_t *slots;           /* object or NULL: those that this kind of cluster keeps; the agent adds automatic ones */

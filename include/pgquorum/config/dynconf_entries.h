@@ -14,7 +14,9 @@ struct buf;
 enum { SLOTS_KEYS = 3 };
 extern const char *const slots_keys[SLOTS_KEYS];
 
-/* Appends a line for each key of an entry that is unknown or has an invalid value. */
+/* A new array with "path" and "advice" for each key of an entry that is unknown or has an invalid value. */
+json_t *dynconf_entries_faults(const json_t *document);
+/* Appends a line for each of those. */
 void dynconf_entries_warn(const json_t *document, struct buf *warnings);
 /* False, with a message, if `after` has a misspelled key or an invalid value that `before` (or NULL) lacks. A key that
  * resembles none of ours is allowed, since it may be another tool's. */

@@ -20,6 +20,17 @@ const char *pgconf_setting_text(const json_t *local, const json_t *dynamic, cons
  * configured in advance, and is left out for a server that lacks it. */
 #define PGCONF_PLUGIN_LIST "output_plugin_libraries"
 
+/* The files that a list of lines generates. The list `SETTING_ROLE` replaces `SETTING` in that role. */
+enum { ACCESS_HBA, ACCESS_IDENT, ACCESS_HOSTS, ACCESS_FILES };
+extern const struct access_file {
+    const char *setting;
+    const char *parameter; /* if it is set, it names the operator's own file */
+    const char *name;
+    unsigned since; /* the first major version with this file */
+} access_files[ACCESS_FILES];
+/* The file of a key such as "pg_hba_replica"; NULL for any other key. */
+const struct access_file *access_file_of(const char *key);
+
 struct pgconf_in {
     const json_t *local, *dynamic; /* `postgresql` sections, either may be NULL */
     const json_t *standby_cluster; /* NULL or the active section */
@@ -43,7 +54,8 @@ struct pgconf_in {
     bool logical_slots;           /* standbys hold copies of logical slots */
     bool no_feedback;             /* ... and say for now that these need no rows */
     bool no_slot_sync;            /* ... but PostgreSQL does not synchronise them here */
-    const char *awaited_slots;    /* ... and consumers do not get ahead of these, with commas; NULL or "" nobody */
+    const char *awaited_slots;    /* consumers do not get ahead of these, with commas; NULL or "" nobody */
+    bool awaited_slots_win;       /* ... also if the parameters have a list of their own */
     const char *primary_conninfo; /* NULL: follows nobody */
     const char *primary_slot_name;    /* NULL: none */
     const struct controldata *limits; /* a standby may not have less than these; NULL unknown */
@@ -73,7 +85,7 @@ void pgconf_text(const struct pgconf_in *in, const json_t *parameters, const jso
 /* Controlled parameters as "--name=value" arguments of the postmaster, NUL-terminated one behind
  * the other; returns how many. */
 unsigned pgconf_arguments(const json_t *parameters, struct buf *out);
-/* pg_hba.conf or pg_ident.conf from a list of lines. */
+/* One of the access_files from a list of lines. */
 void pgconf_lines(const json_t *list, struct buf *out);
 /* The lines alone, for a file that is not ours. */
 void pgconf_plain_lines(const json_t *list, struct buf *out);

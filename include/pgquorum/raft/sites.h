@@ -19,6 +19,11 @@ bool sites_usable(const struct dynconf *d);
 enum site_mode sites_mode(const struct dynconf *d);
 /* Both are sites, and not the same. A member without a site is never counted as remote. */
 bool sites_differ(const char *a, const char *b);
+/* A request for any member of a site has this mark and the site in place of its candidate. No member's name has a
+ * slash, so the previous release finds no such candidate, and drops the request. */
+#define REQUEST_SITE_MARK "/"
+/* The site that the request asks for; "" none. */
+const char *request_site(const struct state_request *request);
 /* Whether the synchronous set proves that members outside `site` have every acknowledged commit, so that one of them
  * may take over if the site is lost (S82). For a moment after a standby has left the set, the result can be false
  * although they do. */

@@ -88,7 +88,7 @@ bool fork_gate_compares(const struct ha_view *v, struct ha_plan *plan, const str
 
 /* The lock is free and PostgreSQL runs: take it, or wait. */
 void decide_race(const struct ha_view *v, struct ha_plan *plan);
-/* The best standby for a planned hand-over, `only` of that name unless "". */
+/* The best standby for a planned hand-over, `only` of that name unless "", and in a due request's site. */
 const struct ha_peer *decide_candidate(const struct ha_view *v, const char *only);
 /* If the request has no candidate, one that streams and is only too far behind; else NULL. */
 const struct ha_peer *decide_lagging_candidate(const struct ha_view *v);

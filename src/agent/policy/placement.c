@@ -18,6 +18,7 @@ void candidate_place(const struct ha_view *v, struct ha_peer *p)
     bool moving = v->cluster.destination[0] != 0;
 
     p->away = v->cluster.site_mode != SITES_LABELS && sites_differ(p->site, v->cluster.home);
+    p->outside_home = v->cluster.home[0] != 0 && strcmp(p->site, v->cluster.home) != 0;
     p->standby_site = p->away && v->cluster.site_mode == SITES_STANDBY && !moving && !p->in_sync;
 }
 

@@ -27,12 +27,17 @@ static enum lead_purpose begin_purpose(const struct ha_view *v)
     return v->cluster.request_due && v->request.kind == REQUEST_FAILOVER ? LEAD_BEGIN_FAILOVER : LEAD_BEGIN_SWITCHOVER;
 }
 
+static bool in_requested_site(const struct ha_view *v, const struct ha_peer *p)
+{
+    return v->cluster.request_site[0] == 0 || strcmp(p->site, v->cluster.request_site) == 0;
+}
+
 const struct ha_peer *decide_candidate(const struct ha_view *v, const char *only)
 {
     const struct ha_peer *best = NULL;
 
     EACH_OF(v->peers, v->peers_nr, p) {
-        if (only[0] != 0 && strcmp(p->name, only) != 0)
+        if ((only[0] != 0 && strcmp(p->name, only) != 0) || !in_requested_site(v, p))
             continue;
         if (eligible_for(v, p, begin_purpose(v)) && (best == NULL || ranking_before_planned(p, best)))
             best = p;
@@ -47,6 +52,8 @@ bool decide_has_named_successor(const struct ha_view *v)
 
 bool decide_may_succeed(const struct ha_view *v, const struct ha_peer *p)
 {
+    if (switchover_begun(&v->switchover) && !in_requested_site(v, p))
+        return false;
     if (!decide_has_named_successor(v))
         return eligible_for(v, p, LEAD_HANDOVER);
     return strcmp(p->name, v->request.candidate) == 0 &&
@@ -60,7 +67,7 @@ const struct ha_peer *decide_lagging_candidate(const struct ha_view *v)
     EACH_OF(v->peers, v->peers_nr, p) {
         bool requested = v->request.candidate[0] == 0 || strcmp(p->name, v->request.candidate) == 0;
 
-        if (requested && eligibility(v, p, begin_purpose(v)) == OBSTACLE_LAG)
+        if (requested && in_requested_site(v, p) && eligibility(v, p, begin_purpose(v)) == OBSTACLE_LAG)
             return p;
     }
     return NULL;
@@ -80,6 +87,8 @@ void decide_no_candidate(const struct ha_view *v, struct ha_plan *plan, const ch
         char text[REASON_LEN];
 
         if (v->request.candidate[0] != 0 ? strcmp(p->name, v->request.candidate) != 0 : p->witness)
+            continue;
+        if (!in_requested_site(v, p))
             continue;
         (void)eligibility_describe(v, p, begin_purpose(v), text);
         snprintf(plan->reason + at, sizeof(plan->reason) - at, "; %s: %s", p->name, text);

@@ -28,6 +28,8 @@ bool ranking_preferred(const struct ha_peer *a, const struct ha_peer *b)
         return a->slots_unready < b->slots_unready;
     if (a->away != b->away)
         return b->away;
+    if (a->outside_home != b->outside_home) /* unlike `away`, it never outweighs WAL */
+        return b->outside_home;
     if (a->priority != b->priority)
         return a->priority > b->priority;
     if (a->start_unverified != b->start_unverified)

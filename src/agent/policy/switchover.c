@@ -215,6 +215,8 @@ static const char *advantage_of(const struct ha_peer *preferred, const struct ha
         return DETAIL_fitter;
     if (other->slots_missing && !preferred->slots_missing)
         return DETAIL_all_slots;
+    if (other->outside_home && !preferred->outside_home)
+        return DETAIL_same_site;
     if (preferred->priority == other->priority && wal_replay_is_behind(other))
         return DETAIL_shorter_replay;
     return DETAIL_higher_priority;

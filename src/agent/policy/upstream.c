@@ -2,7 +2,6 @@
 #include "decide_private.h"
 #include "pgquorum/agent/policy/fitness.h"
 #include "pgquorum/agent/sync.h"
-#include "pgquorum/raft/sites.h"
 
 #include <string.h>
 
@@ -108,9 +107,16 @@ bool ha_members_unread(const struct ha_view *v)
     return !v->raft.recorded && v->now_ms < v->raft.ready_since_ms + HEARD_MS;
 }
 
-static bool across_link(const struct ha_view *v, const struct ha_peer *p)
+/* How much a base backup prefers this source: first for being in this node's site, then for the tag clonefrom. The copy
+ * of a standby that holds its replay back would need WAL that the primary may have removed. */
+static unsigned source_merit(const struct ha_view *v, const struct ha_peer *p, const struct ha_peer *holder)
 {
-    return v->cluster.site_mode != SITES_LABELS && sites_differ(v->site, p->site);
+    bool own_site = v->site[0] != 0 && strcmp(p->site, v->site) == 0;
+    bool tagged = p != holder && p->clonefrom;
+
+    if (p != holder && !tagged && (p->replay_delayed || p->replay_paused))
+        return 0;
+    return (own_site ? 2U : 0U) + (tagged ? 1U : 0U);
 }
 
 static bool has_bad_data(const struct ha_peer *p)
@@ -140,10 +146,20 @@ const struct ha_peer *ha_clone_awaited(const struct ha_view *v)
 /* A member that does not stream and is far behind may be unable to catch up, and so would its copy. */
 static bool may_be_copied(const struct ha_view *v, const struct ha_peer *p, const struct ha_peer *holder)
 {
-    bool wanted = across_link(v, holder) ? strcmp(p->site, v->site) == 0 : p->clonefrom && !across_link(v, p);
+    bool wanted = source_merit(v, p, holder) > source_merit(v, holder, holder);
 
     return (wanted || has_bad_data(holder)) && p != holder && serves(v, p) && !p->primary && !has_bad_data(p) &&
            p->timeline == holder->timeline && (p->streaming || holder->lsn <= p->lsn + CLONE_LAG_BYTES);
+}
+
+/* In place of a damaged holder all take turns, because a failed copy cannot fall back on the holder. */
+static bool is_best_source(const struct ha_view *v, const struct ha_peer *p, const struct ha_peer *holder)
+{
+    unsigned merit = source_merit(v, p, holder);
+    bool outdone =
+        ANY_OF(v->peers, v->peers_nr, other, may_be_copied(v, other, holder) && source_merit(v, other, holder) > merit);
+
+    return may_be_copied(v, p, holder) && (!outdone || has_bad_data(holder));
 }
 
 const struct ha_peer *ha_clone_source(const struct ha_view *v, const struct ha_peer *holder)
@@ -154,14 +170,14 @@ const struct ha_peer *ha_clone_source(const struct ha_view *v, const struct ha_p
     if ((v->last.clone_failed_ms != 0 && !has_bad_data(holder)) || v->asked.from_leader || v->asked.heal)
         return holder;
     for (const struct ha_peer *p = v->peers; p < v->peers + v->peers_nr; p++) {
-        found += may_be_copied(v, p, holder);
+        found += is_best_source(v, p, holder);
         in_sync = in_sync || (may_be_copied(v, p, holder) && p->sync_usable);
     }
     if (ha_must_prove_writes(v)) /* with another synchronous standby, the holder soon releases this one */
         return has_bad_data(holder) && in_sync ? NULL : holder;
     wanted = found != 0 ? (unsigned)((v->node_id + v->last.clone_failures) % found) : 0; /* varies by node and try */
     for (unsigned i = 0; i < v->peers_nr; i++) {
-        if (may_be_copied(v, &v->peers[i], holder) && wanted-- == 0)
+        if (is_best_source(v, &v->peers[i], holder) && wanted-- == 0)
             return &v->peers[i];
     }
     return holder;

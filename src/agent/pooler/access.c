@@ -277,7 +277,7 @@ static void add_pooling(struct buf *out, const char *mode, const json_t *dynamic
         buf_printf(out, "default_pool_size = %" PRId64 "\nserver_idle_timeout = 2\n", pgconf_max_connections(dynamic));
 }
 
-json_t *access_files(const struct config *config, const json_t *dynamic, const json_t *hosts, bool cut_off,
+json_t *pooler_files(const struct config *config, const json_t *dynamic, const json_t *hosts, bool cut_off,
                      unsigned *ret_inexact)
 {
     buf_auto settings = {.max = TEXT_MAX}, users = {.max = TEXT_MAX}, rules = {.max = TEXT_MAX};

@@ -16,7 +16,7 @@
 /* Texts by file name, for the directory of the include file. `dynamic` is the cluster's `postgresql` section, and
  * `hosts` the result of member_rules_hosts(). With `cut_off`, PgBouncer disconnects its clients. A new reference; NULL
  * when out of memory. *ret_inexact is the number of the first rule for which PgBouncer refuses more, 0 none. */
-json_t *access_files(const struct config *config, const json_t *dynamic, const json_t *hosts, bool cut_off,
+json_t *pooler_files(const struct config *config, const json_t *dynamic, const json_t *hosts, bool cut_off,
                      unsigned *ret_inexact);
 
 #endif

@@ -38,7 +38,7 @@ static void write_own(struct disk_task *task, const char *path, const char *pres
         errmsg_set(task->outcome.errmsg, "%s was not written by pgquorum: empty it, or change pgbouncer.include_file",
                    path);
     } else if (task->outcome.errmsg[0] == '\0' && (present == NULL || (text != NULL && strcmp(present, text) != 0))) {
-        write_atomically(&task->outcome, path, text != NULL ? text : INCLUDE_FILE_HEADER, mode | FILE_SECRET, false);
+        write_through_link(&task->outcome, path, text != NULL ? text : INCLUDE_FILE_HEADER, mode | FILE_SECRET, false);
     }
 }
 

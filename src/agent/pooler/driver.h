@@ -21,7 +21,7 @@ struct driver_context {
     uint64_t loaded_us; /* wall clock of that configuration's load */
     const struct agent *agent;
     struct include_file wanted;
-    unsigned inexact_rule;  /* of access_files() */
+    unsigned inexact_rule;  /* of pooler_files() */
     bool spare_connections; /* the server that `wanted` replaced still serves its clients */
     bool auth_dbname;       /* the local PgBouncer knows that option */
     bool dirty;             /* a driver has to run again */

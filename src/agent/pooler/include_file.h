@@ -21,7 +21,7 @@
 
 struct include_file {
     char *text;           /* owned; NULL while no primary is known */
-    json_t *access;       /* owned; the result of access_files(), or NULL */
+    json_t *access;       /* owned; the result of pooler_files(), or NULL */
     uint32_t version;     /* odd; 0 while no primary is known */
     char label[NAME_LEN]; /* the marker's dbname */
     char host[ADDR_LEN];

@@ -82,7 +82,7 @@ static bool want_files(struct poolers *p, const char *host, int port)
     json_replace(&p->dynamic, json_incref(agent_dynconf(p->agent)->postgresql));
     c->inexact_rule = 0;
     if (managed)
-        access = access_files(c->config, p->dynamic, hosts, p->cut_off.phase == CUT_OFF_CLOSED, &c->inexact_rule);
+        access = pooler_files(c->config, p->dynamic, hosts, p->cut_off.phase == CUT_OFF_CLOSED, &c->inexact_rule);
     set = include_file_set(&c->wanted, c->config, access, c->loaded_us, c->auth_dbname, host, port);
     p->outdated = !set || (managed && access == NULL);
     return set;

@@ -39,7 +39,7 @@ void in_effect_path(const struct pg *pg, char *ret, size_t len);
 const json_t *pg_setting(const struct pg *pg, const char *key);
 const char *pg_setting_text(const struct pg *pg, const char *key);
 uint64_t pg_ctl_timeout_ms(const struct pg *pg);
-/* The lines of "pg_hba" or "pg_ident" for a role; NULL none. */
+/* The lines of one of the access_files for a role; NULL none. */
 const json_t *settings_access_list(const struct pg *pg, const char *setting, const char *role);
 
 void absolute_path(const char *path, char ret[2 * PG_PATH_LEN]);

@@ -170,6 +170,7 @@ static void port_want_settings(void *ctx, const struct dynconf *dynconf)
     pg->use_slots = dynconf->use_slots;
     pg->paused = dynconf->pause;
     pg->scope_in_application_name = dynconf->scope_in_application_name;
+    pg->manages_awaited_slots = dynconf->manages_awaited_slots;
     pg->sync_mode = dynconf->sync_mode != SYNC_OFF;
     pg->loop_wait_ms = dynconf->loop_wait_ms;
     pg->stall_timeout_ms = dynconf->promotion_timeout_ms;

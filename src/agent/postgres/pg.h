@@ -183,7 +183,7 @@ struct pg {
     json_t *dynamic; /* copy of the dynamic postgresql section; NULL none */
     json_t *standby_cluster;
     json_t *archiving; /* the parameters for the section `backup`; NULL none */
-    bool use_slots, sync_mode, paused, scope_in_application_name;
+    bool use_slots, sync_mode, paused, scope_in_application_name, manages_awaited_slots;
     uint64_t loop_wait_ms, stall_timeout_ms;
     struct pg_upstream upstream;
     char *sync_names; /* NULL: the user's own */

@@ -9,6 +9,7 @@
 #include "pgquorum/agent/slots_declared.h"
 #include "pgquorum/agent/slots_members.h"
 #include "pgquorum/agent/policy/upstream.h"
+#include "pgquorum/agent/sync.h"
 #include "pgquorum/base/text.h"
 
 #include <inttypes.h>
@@ -839,6 +840,34 @@ static char *unsynced_text(const struct pg_facts *pg)
     return json_object_size(names) > 0 ? json_dumps(names, JSON_COMPACT) : NULL;
 }
 
+static bool commits_wait_for(const struct agent *a, const char *member)
+{
+    const struct pg_facts *pg = a->view.pg;
+
+    return sync_lists(&dcs_state(a->cfg.dcs)->sync, member) ||
+           ANY_OF(pg->senders, pg->senders_nr, sender,
+                  sender_is_awaited(sender) && strcmp(sender->application_name, member) == 0);
+}
+
+/* slots_await() lets a stalled standby go, and leaves it to the commit module to hold consumers back. But
+ * manage_synchronized_standby_slots must also hold without that module, as after a migration. So a standby stays in the
+ * list for as long as commits wait for it. The record does not rely on that. */
+static void await_synchronous(const struct agent *a, struct awaited_plan *plan)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    char name[NAME_LEN];
+
+    EACH_OF(s->members, s->members_nr, m) {
+        const struct pg_slot *slot;
+
+        slot_name(m->name, name);
+        slot = FIND_NAMED(a->view.pg->slots, a->view.pg->slots_nr, name);
+        if (slot != NULL && !slot->logical && commits_wait_for(a, m->name) && plan->wait_nr < MEMBERS_MAX &&
+            !names_contain(plan->wait, plan->wait_nr, name))
+            plan->wait[plan->wait_nr++] = slot->name;
+    }
+}
+
 static void await(struct agent *a, const struct wants *wants, const char *self)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
@@ -852,8 +881,11 @@ static void await(struct agent *a, const struct wants *wants, const char *self)
                                 .now_ms = a->view.now_ms};
 
     if (a->view.pg->server_version >= PG_SYNCS_SLOTS) {
-        view.managed = ANY_OF(wants->slots, wants->nr, want, want->declared && want->logical);
+        view.managed =
+            a->dynconf.manages_awaited_slots || ANY_OF(wants->slots, wants->nr, want, want->declared && want->logical);
         slots_await(&view, &a->slots.awaited, &awaited);
+        if (a->dynconf.manages_awaited_slots)
+            await_synchronous(a, &awaited);
     }
     tell(a, awaited.wait, awaited.wait_nr);
     if (!a->slots.plan.renewing)
@@ -1022,6 +1054,7 @@ bool agent_run_slots(struct agent *a)
     if (a->slots.since_ms == 0 || a->slots.since_epoch != v->lock.epoch) { /* nobody is blamed for an earlier silence */
         a->slots.since_ms = v->now_ms;
         a->slots.since_epoch = v->lock.epoch;
+        a->slots.told_version = 0; /* an adopted primary keeps its synchronized_standby_slots until it is told */
         if (a->slots.heard_epoch != v->lock.epoch && v->now_ms > a->slots.heard_ms + a->dynconf.ttl_ms + FRESH_MS)
             a->slots.heard_epoch = 0; /* that primary went on for long after its last word here */
     }

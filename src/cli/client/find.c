@@ -634,7 +634,8 @@ int64_t cluster_setting(const struct cluster *c, const char *key)
 
 bool member_is_leader(const json_t *member)
 {
-    return member_is(member, "role", "leader") || member_is(member, "role", "standby_leader");
+    return member_is(member, "role", "leader") || member_is(member, "role", "standby_leader") ||
+           member_is(member, "role", "promoted");
 }
 
 bool member_tag(const json_t *member, const char *tag)

@@ -154,6 +154,7 @@ static json_t *section_from_options(const struct cli *cli)
         json_add(section, "port", strchr(port, ',') != NULL ? json_string(port) : json_integer(atoi(port)));
     json_add_text(section, "restore_command", cli_text(cli, "restore-command"));
     json_add_text(section, "primary_slot_name", cli_text(cli, "primary-slot-name"));
+    json_add_text(section, "application_name", cli_text(cli, "application-name"));
     return section;
 }
 

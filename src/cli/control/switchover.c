@@ -18,6 +18,7 @@ struct order {
     bool failover;
     const char *action; /* "switchover", "failover" */
     char leader[NAME_LEN], candidate[NAME_LEN];
+    const char *site;        /* of the successor; NULL any */
     char unfenced[NAME_LEN]; /* holder whose PostgreSQL may stay writable, "" none */
     char scheduled[64];      /* ISO 8601, "" now */
 };
@@ -51,14 +52,28 @@ static int order_leader(const struct cli *cli, const struct cluster *c, struct o
     return 0;
 }
 
+static bool in_site(const struct order *o, const json_t *member)
+{
+    return o->site == NULL || member_is(member, "site", o->site);
+}
+
+static bool site_exists(const struct cluster *c, const struct order *o)
+{
+    EACH_ITEM(cluster_members(c), member) {
+        if (in_site(o, member))
+            return true;
+    }
+    return false;
+}
+
 /* "['a', 'b']"; returns how many there are. */
-static size_t candidates_text(const struct cluster *c, char *ret, size_t len)
+static size_t candidates_text(const struct cluster *c, const struct order *o, char *ret, size_t len)
 {
     size_t n = 0, at = 0;
 
     at += (size_t)snprintf(ret, len, "Candidate [");
     EACH_ITEM(cluster_members(c), member) {
-        if (!member_may_lead(member) || at + NAME_LEN + 8 > len)
+        if (!member_may_lead(member) || !in_site(o, member) || at + NAME_LEN + 8 > len)
             continue;
         at += (size_t)snprintf(ret + at, len - at, "%s'%s'", n > 0 ? ", " : "",
                                member_text(member, "name"));
@@ -74,10 +89,12 @@ static int order_candidate(const struct cli *cli, const struct cluster *c, struc
     const char *given = cli_text(cli, "candidate");
     char question[MEMBERS_MAX * (NAME_LEN + 4)];
 
-    if (candidates_text(c, question, sizeof(question)) == 0)
+    if (o->site != NULL && !site_exists(c, o))
+        return cli_error(cli, "Site %s does not exist in cluster %s", o->site, c->name);
+    if (candidates_text(c, o, question, sizeof(question)) == 0)
         return cli_error(cli, "No candidates found to %s to", o->action);
     snprintf(o->candidate, sizeof(o->candidate), "%s", given != NULL ? given : "");
-    if (given == NULL && !forced(cli) &&
+    if (given == NULL && !forced(cli) && (o->failover || o->site == NULL) &&
         prompt_text(cli, question, "", o->candidate, sizeof(o->candidate)) != 0)
         return 1;
     if (o->candidate[0] == '\0')
@@ -91,6 +108,8 @@ static int order_candidate(const struct cli *cli, const struct cluster *c, struc
     if (member == NULL || !member_may_lead(member))
         return cli_error(cli, "Member %s does not exist in cluster %s or is tagged as nofailover",
                          o->candidate, c->name);
+    if (!in_site(o, member))
+        return cli_error(cli, "Member %s is not in site %s", o->candidate, o->site);
     return 0;
 }
 
@@ -120,7 +139,7 @@ static void warn_of_candidates(const struct cli *cli, const struct cluster *c, c
 
         if (cause[0] == '\0' && json_given(member, "damaged_pages") != NULL)
             cause = "it has damaged pages";
-        if (cause[0] != '\0' && (any ? member_may_lead(member) : strcmp(name, o->candidate) == 0))
+        if (cause[0] != '\0' && (any ? member_may_lead(member) && in_site(o, member) : strcmp(name, o->candidate) == 0))
             cli_say_warning(cli, "%s cannot serve the data correctly: %s.%s", name, cause,
                             any ? " It takes over if no other standby can." : "");
     }
@@ -200,6 +219,7 @@ static char *order_body(const struct order *o)
     if (!o->failover)
         json_object_set_new(body, "leader", json_string(o->leader));
     json_add_text(body, "candidate", o->candidate);
+    json_add_text(body, "site", o->site);
     json_add_text(body, "unfenced", o->unfenced);
     json_add_text(body, "scheduled_at", o->scheduled);
     return json_dumps(body, 0);
@@ -252,6 +272,16 @@ static int order_send(const struct cli *cli, const struct cluster *c, const stru
     return rv;
 }
 
+/* The procedure first makes a standby of that site synchronous, and lets the votes follow. A plain request does
+ * neither, but it can be scheduled, stay within the primary's site, and move the leader of a standby cluster. */
+static bool needs_procedure(const struct cli *cli, const struct cluster *c, const struct order *o)
+{
+    const json_t *leader = cluster_leader(c);
+
+    return !o->failover && o->site != NULL && cli_text(cli, "scheduled") == NULL && !in_site(o, leader) &&
+           !member_is(leader, "role", "standby_leader");
+}
+
 static int order_site(const struct cli *cli, const struct cluster *c, struct order *o)
 {
     json_auto_t *arguments =
@@ -260,8 +290,6 @@ static int order_site(const struct cli *cli, const struct cluster *c, struct ord
 
     if (arguments == NULL)
         return cli_usage_error(cli, "The names of sites and members are UTF-8.");
-    if (cli_text(cli, "scheduled") != NULL)
-        return cli_usage_error(cli, "A switchover to a site cannot be scheduled.");
     move_losses_warn(cli, c);
     rv = order_confirm(cli, c, o);
     if (rv != 0)
@@ -326,7 +354,8 @@ static int show_outcome(struct cli *cli, const char *name, const struct order *o
 static int order_run(struct cli *cli, bool failover)
 {
     const char *name = cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL;
-    struct order order = {.failover = failover, .action = failover ? "failover" : "switchover"};
+    struct order order = {
+        .failover = failover, .action = failover ? "failover" : "switchover", .site = cli_text(cli, "site")};
     cluster_auto c = {0};
     json_auto_t *starts = NULL;
     int rv = cluster_find(cli, name, &c);
@@ -343,7 +372,7 @@ static int order_run(struct cli *cli, bool failover)
     json_add_text(cli->result, "former_leader", member_text(cluster_leader(&c), "name"));
     if (!failover) /* that waits for no member */
         starts = server_starts(cli, &c);
-    rv = !failover && cli_text(cli, "site") != NULL ? order_site(cli, &c, &order) : order_member(cli, &c, &order);
+    rv = needs_procedure(cli, &c, &order) ? order_site(cli, &c, &order) : order_member(cli, &c, &order);
     if (rv == 0)
         rv = show_outcome(cli, name, &order);
     if (!failover)

@@ -35,6 +35,11 @@ bool migrate_read_patroni(struct migration *m);
 /* Whether the members and the saved dynamic configuration are fit for the change. */
 void migrate_check_patroni(struct migration *m, const struct config *config);
 
+/* ---- migrate_keys.c ---- */
+
+/* False after an error for each of Patroni's keys that would lose its effect. */
+bool migrate_check_keys(struct migration *m);
+
 /* ---- migrate_file.c ---- */
 
 /* Writes the configuration file, and on the leader a new Raft password. `passfile` may be "". False after an error. */

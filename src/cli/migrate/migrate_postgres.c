@@ -6,6 +6,7 @@
 #include "cli/client/login.h"
 #include "cli/config/validate.h"
 #include "pgquorum/agent/postgres.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -92,9 +93,11 @@ static bool is_managed(const char *name, const struct migration *m)
         return mode_is_named(m->dynconf.document) && m->dynconf.sync_mode != SYNC_OFF;
     if (strcmp(name, "hot_standby_feedback") == 0)
         return json_object_size(m->dynconf.slots) > 0;
-    return strncmp(name, "primary_", strlen("primary_")) == 0 || strcmp(name, "hba_file") == 0 ||
-           strcmp(name, "ident_file") == 0 || strncmp(name, "recovery_target", strlen("recovery_target")) == 0 ||
-           pgconf_is_custom(name);
+    if (strcmp(name, "synchronized_standby_slots") == 0)
+        return m->dynconf.manages_awaited_slots;
+    return strncmp(name, "primary_", strlen("primary_")) == 0 ||
+           ANY_OF(access_files, ACCESS_FILES, file, strcmp(name, file->parameter) == 0) ||
+           strncmp(name, "recovery_target", strlen("recovery_target")) == 0 || pgconf_is_custom(name);
 }
 
 static bool same_value(const char *name, const json_t *a, const json_t *b)
@@ -145,7 +148,7 @@ static void check_parameters(struct migration *m, PGconn *conn, struct pgconf_in
         compare_parameters(m, found, wanted, defaults);
 }
 
-/* ---- pg_hba.conf and pg_ident.conf ---- */
+/* ---- the access_files ---- */
 
 /* Appends the rules of a text, without comments and with single spaces. */
 static void append_rules(struct buf *out, const char *text)
@@ -208,10 +211,10 @@ static void check_files(struct migration *m, const struct config *config, PGconn
     (void)config_split_address(config->postgresql.listen, 5432, listen, sizeof(listen), &in.port);
     check_parameters(m, conn, in);
     parameters = pgconf_parameters(&in, NULL);
-    if (json_object_get(parameters, "hba_file") == NULL)
-        check_rules(m, config, &in, "pg_hba");
-    if (json_object_get(parameters, "ident_file") == NULL)
-        check_rules(m, config, &in, "pg_ident");
+    EACH_OF(access_files, ACCESS_FILES, file) {
+        if (in.major >= file->since && json_object_get(parameters, file->parameter) == NULL)
+            check_rules(m, config, &in, file->setting);
+    }
 }
 
 /* ---- replication ---- */

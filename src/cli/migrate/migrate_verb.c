@@ -190,8 +190,8 @@ int migrate_verb(struct cli *cli)
     rv = cli_open(cli);
     if (rv != 0)
         return rv;
-    if (check_patroni_file(&m) && migrate_read_patroni(&m) && check_mode_as_owner(&m) && write_or_keep(&m) &&
-        become_owner(&m))
+    if (check_patroni_file(&m) && migrate_read_patroni(&m) && migrate_check_keys(&m) && check_mode_as_owner(&m) &&
+        write_or_keep(&m) && become_owner(&m))
         check(&m);
     rv = findings_verdict(&m.findings, cli->io.out, cli->config->name != NULL ? cli->config->name : cli->config_file,
                           "ready to migrate", "not ready to migrate");

@@ -201,8 +201,9 @@ static void row_append(struct listing *l, const json_t *member, unsigned depth)
     const json_t *timeline = json_object_get(member, "timeline");
     json_t *row = json_pack("[o, o, o, o, O?]",
                             depth > 0 ? json_sprintf("%*s %s", 2 * (int)depth - 1, "+", name) : json_string(name),
-                            host_cell(member, ports_shown(l->members)), role_cell(member_text(member, "role")),
-                            state_cell(member, is_pretty(l->format)), json_is_integer(timeline) ? timeline : NULL);
+                            host_cell(member, ports_shown(cluster_members(l->cluster))),
+                            role_cell(member_text(member, "role")), state_cell(member, is_pretty(l->format)),
+                            json_is_integer(timeline) ? timeline : NULL);
 
     position_cells(row, member, true);
     position_cells(row, member, false);
@@ -235,15 +236,18 @@ static void branch_append(struct listing *l, const json_t *parent, unsigned dept
     }
 }
 
-static json_t *rows_build(const struct cluster *c, enum format format)
+static json_t *rows_build(const struct cluster *c, enum format format, const char *site)
 {
     json_auto_t *sorted = json_array(), *done = json_object();
     struct listing l = {.cluster = c, .format = format, .members = sorted, .rows = json_array(), .done = done};
 
-    EACH_ITEM_AT(cluster_members(c), i, member) {
+    EACH_ITEM(cluster_members(c), member) {
         size_t at = 0;
 
-        while (at < i && strcmp(member_text(json_array_get(sorted, at), "name"), member_text(member, "name")) <= 0)
+        if (site != NULL && !member_is(member, "site", site))
+            continue;
+        while (at < json_array_size(sorted) &&
+               strcmp(member_text(json_array_get(sorted, at), "name"), member_text(member, "name")) <= 0)
             at++;
         json_array_insert(sorted, at, member);
     }
@@ -275,6 +279,30 @@ static size_t columns_drop(struct column *columns, size_t n, size_t first, json_
         n--;
     }
     return n;
+}
+
+static bool sites_vary(const struct cluster *c)
+{
+    const char *first = member_text(json_array_get(cluster_members(c), 0), "site");
+
+    EACH_ITEM(cluster_members(c), member) {
+        if (strcmp(member_text(member, "site"), first) != 0)
+            return true;
+    }
+    return false;
+}
+
+/* Moves the last of n columns to the place `to`. */
+static void column_move_last(struct column *columns, size_t n, size_t to, json_t *rows)
+{
+    struct column last = columns[n - 1];
+
+    memmove(&columns[to + 1], &columns[to], (n - 1 - to) * sizeof(*columns));
+    columns[to] = last;
+    EACH_ITEM(rows, row) {
+        json_array_insert(row, to, json_array_get(row, n - 1));
+        json_array_remove(row, n);
+    }
 }
 
 /* Above the table: who decides, and how much what follows can be trusted. Beside a format for programs only the
@@ -411,8 +439,9 @@ static const char *role_colour(const char *text)
     return strcmp(text, "Leader") == 0 || strcmp(text, "Standby Leader") == 0 ? "1;32" : NULL;
 }
 
-void cluster_print(const struct cli *cli, const struct cluster *c, enum format format,
-                   bool extended)
+/* `site` is NULL for all members. */
+static void members_print(const struct cli *cli, const struct cluster *c, enum format format, bool extended,
+                          const char *site)
 {
     const char *system_id = json_string_value(json_object_get(c->state, "initialize"));
     bool pretty = is_pretty(format);
@@ -436,7 +465,8 @@ void cluster_print(const struct cli *cli, const struct cluster *c, enum format f
     };
     struct column *shown = pretty ? columns + 1 : columns;
     size_t n = LIST_COLUMNS_MAX - pretty, optional = !extended ? EXTRA_PENDING : pretty ? EXTRA_PROGRESS : EXTRA_SITE;
-    json_auto_t *rows = rows_build(c, format);
+    json_auto_t *rows = rows_build(c, format, site);
+    bool site_first = sites_vary(c);
     char title[CLI_TEXT_LEN];
 
     /* A member that has started without a majority knows the members, but has not applied its Raft log. */
@@ -444,11 +474,18 @@ void cluster_print(const struct cli *cli, const struct cluster *c, enum format f
         system_id = "no majority";
     snprintf(title, sizeof(title), " Cluster: %s (%s) ", c->name,
              system_id == NULL ? "uninitialized" : system_id[0] == '\0' ? "initializing" : system_id);
-    n = columns_drop(shown, n, n - EXTRA_NR + optional, rows);
+    if (site_first) /* before Member, as in Patroni */
+        column_move_last(shown, n, pretty ? 0 : 1, rows);
+    n = columns_drop(shown, n, n - EXTRA_NR + site_first + optional, rows);
     trust_print(c, pretty, pretty ? cli->io.out : cli->io.err);
     table_print(cli->io.out, format, title, shown, n, rows);
     if (pretty)
         footer_print(c, cli->io.out);
+}
+
+void cluster_print(const struct cli *cli, const struct cluster *c, enum format format, bool extended)
+{
+    members_print(cli, c, format, extended, NULL);
 }
 
 /* ---- verbs ---- */
@@ -468,7 +505,7 @@ static int list_once(struct cli *cli, enum format format)
 
         if (rv != 0)
             return rv;
-        cluster_print(cli, &c, format, cli_flag(cli, "extended"));
+        members_print(cli, &c, format, cli_flag(cli, "extended"), cli_text(cli, "site"));
     }
     return 0;
 }

@@ -2,6 +2,7 @@
 #include "pgquorum/base/release.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/config/default_mode.h"
+#include "pgquorum/config/cross_site.h"
 #include "pgquorum/config/dynconf_entries.h"
 #include "pgquorum/config/dynconf_value.h"
 #include "pgquorum/config/nesting.h"
@@ -178,7 +179,8 @@ int config_refusal(const struct http_request *r, const json_t *before, const jso
         return 400;
     if (!dynconf_new_slots_valid(before, next, errmsg)) /* the caller would rely on WAL that nobody retains */
         return 400;
-    if (!dynconf_new_entries_valid(before, next, errmsg) || !dynconf_new_lists_valid(before, next, errmsg))
+    if (!dynconf_new_entries_valid(before, next, errmsg) || !dynconf_new_lists_valid(before, next, errmsg) ||
+        !cross_site_change_valid(before, next, errmsg))
         return 400;
     if (!json_equal(json_object_get(before, "backup"), json_object_get(next, "backup")) &&
         backup_settings_parse(json_object_get(next, "backup"), &(struct backup_settings){0}, errmsg) == ERR_INVALID)

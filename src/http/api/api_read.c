@@ -2,6 +2,7 @@
 #include "pgquorum/base/text_code.h"
 #include "pgquorum/config/nesting.h"
 #include "pgquorum/raft/released.h"
+#include "pgquorum/base/release.h"
 #include "pgquorum/raft/sites.h"
 #include "pgquorum/raft/state_config.h"
 
@@ -202,7 +203,10 @@ static json_t *scheduled_switchover(const struct state_request *request)
     scheduled = json_object();
     json_add(scheduled, "at", json_time(request->scheduled_at_us, 'T'));
     json_add_text(scheduled, "from", request->leader);
-    json_add_text(scheduled, "to", request->candidate);
+    if (request_site(request)[0] != 0)
+        json_add(scheduled, "to", json_sprintf("site %s", request_site(request)));
+    else
+        json_add_text(scheduled, "to", request->candidate);
     return scheduled;
 }
 
@@ -219,8 +223,25 @@ static void cluster_refusals(struct http *h, json_t *cluster)
                                                       stranger->address, "refused", stranger->refusal));
 }
 
-json_t *cluster_document(struct http *h)
+/* It holds the lock, and its PostgreSQL is still in recovery. */
+static bool is_being_promoted(const struct http *h, const struct agent_member *m)
 {
+    return m->leader && !m->absent && m->status != NULL && m->status->state == PG_RUNNING &&
+           m->status->role == ROLE_REPLICA && agent_dynconf(h->agent)->standby_cluster == NULL;
+}
+
+/* The previous release's commands find the lock's holder only by the role "leader". */
+static bool knows_promoted(const struct http_request *r)
+{
+    static const char ours[] = "pgquorum/";
+
+    return r->user_agent == NULL || !starts_with(r->user_agent, ours) ||
+           release_is_upgraded(r->user_agent + strlen(ours));
+}
+
+json_t *cluster_document(const struct http_request *r)
+{
+    struct http *h = r->http;
     struct agent_member members[MEMBERS_MAX];
     unsigned n = agent_members(h->agent, members, MEMBERS_MAX);
     uint64_t leader_lsn = agent_leader_lsn(h->agent);
@@ -233,6 +254,8 @@ json_t *cluster_document(struct http *h)
     for (const struct agent_member *m = members; m < members + n; m++) {
         json_t *row = member_row(agent_state(h->agent), m, leader_lsn);
 
+        if (is_being_promoted(h, m) && knows_promoted(r))
+            json_add(row, "role", json_string(pg_role_text(ROLE_PROMOTED)));
         json_add_true(row, "vote_withheld", m->record != NULL && votes_withheld(&votes, m->record->node_id));
         has_sites = has_sites || json_object_get(row, "site") != NULL;
         json_array_append_new(rows, row);
@@ -260,7 +283,7 @@ json_t *cluster_document(struct http *h)
 
 void api_cluster(struct http_request *r)
 {
-    reply_json(r, 200, NULL, cluster_document(r->http));
+    reply_json(r, 200, NULL, cluster_document(r));
 }
 
 /* ---- /history ---- */

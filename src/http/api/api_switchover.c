@@ -1,5 +1,6 @@
 #include "http/internal.h"
 #include "pgquorum/agent/sync.h"
+#include "pgquorum/raft/sites.h"
 
 #include <stdlib.h>
 #include <string.h>
@@ -12,6 +13,7 @@ struct order {     /* what the client asks for */
     bool failover; /* by the path; decides the texts */
     const char *action;
     char leader[NAME_LEN], candidate[NAME_LEN];
+    char site[NAME_LEN - 1]; /* of the successor, only without a candidate; REQUEST_SITE_MARK takes one byte */
     char unfenced[NAME_LEN]; /* the operator's word: this holder's PostgreSQL may stay writable */
     uint64_t scheduled_at_us;
 };
@@ -34,19 +36,32 @@ static const struct state_lock *lock_of(const struct http *h)
 
 /* ---- possibility check (6.2) ---- */
 
+static bool in_site(const struct order *o, const struct agent_member *m)
+{
+    return m->record != NULL && strcmp(m->record->site, o->site) == 0;
+}
+
 /* Members that come into question: the candidate, the synchronous ones, or all but the leader. */
 static bool considered(struct http *h, const struct order *o, const struct agent_member *m)
 {
     if (o->candidate[0] != 0)
         return strcmp(m->name, o->candidate) == 0;
+    if (o->site[0] != 0 && (m->leader || !in_site(o, m)))
+        return false;
     if (agent_dynconf(h->agent)->sync_mode == SYNC_ON)
         return sync_lists(&agent_state(h->agent)->sync, m->name);
     return !m->leader && m->record != NULL && m->record->api_url[0] != 0 &&
            m->record->conn_url[0] != 0; /* a witness has no PostgreSQL */
 }
 
-/* NULL when possible, else the text to be filled with the action. */
-static const char *impossible(struct http_request *r, const struct order *o, const struct forecast *f)
+static bool site_has_standby(const struct order *o, const struct forecast *f)
+{
+    return ANY_OF(f->members, f->members_nr, m, in_site(o, &m->shown) && !m->shown.leader && !m->candidate.witness);
+}
+
+/* NULL when possible, else the text to be filled with the action. That may be in `text`. */
+static const char *impossible(struct http_request *r, const struct order *o, const struct forecast *f,
+                              char text[REASON_LEN])
 {
     struct http *h = r->http;
     bool sync_on = agent_dynconf(h->agent)->sync_mode == SYNC_ON;
@@ -81,6 +96,10 @@ static const char *impossible(struct http_request *r, const struct order *o, con
     }
     if (considered_nr == 0 && o->candidate[0] != 0)
         return "candidate does not exists";
+    if (considered_nr == 0 && o->site[0] != 0 && !site_has_standby(o, f)) {
+        snprintf(text, REASON_LEN, "%%s is not possible: can not find members in site %s", o->site);
+        return text;
+    }
     if (considered_nr == 0 && sync_on)
         return "%s is not possible: can not find sync_standby";
     if (considered_nr == 0)
@@ -94,7 +113,8 @@ static const char *impossible(struct http_request *r, const struct order *o, con
 static bool check_possible(struct http_request *r, const struct order *o)
 {
     struct forecast *f = forecast_new(r->http->agent);
-    const char *text = f != NULL ? impossible(r, o, f) : NULL;
+    char own_text[REASON_LEN];
+    const char *text = f != NULL ? impossible(r, o, f, own_text) : NULL;
     bool possible = f != NULL && text == NULL;
 
     if (f == NULL)
@@ -112,6 +132,27 @@ static bool check_possible(struct http_request *r, const struct order *o)
 static bool get_name(const json_t *body, const char *key, char ret[NAME_LEN])
 {
     return snprintf(ret, NAME_LEN, "%s", member_text(body, key)) < NAME_LEN;
+}
+
+/* A candidate wins over the site. True, or the request was answered. */
+static bool site_read(struct http_request *r, const json_t *body, struct order *o)
+{
+    const json_t *site = json_given(body, "site");
+
+    if (site == NULL || o->candidate[0] != 0)
+        return true;
+    if (!json_is_string(site) || json_string_length(site) >= sizeof o->site) {
+        reply_textf(r, 400, "site is a text of at most %zu bytes", sizeof o->site - 1);
+        return false;
+    }
+    snprintf(o->site, sizeof o->site, "%s", json_string_value(site));
+    if (sites_mode(agent_dynconf(r->http->agent)) == SITES_STANDBY &&
+        sites_differ(o->site, sites_home(agent_state(r->http->agent)))) { /* the votes must move too */
+        reply_text(r, 412, "switchover is not possible: the primary moves to a standby site only by `pgquorum "
+                           "switchover --site`, which cannot be scheduled");
+        return false;
+    }
+    return true;
 }
 
 /* Rows 1 to 8; true, or the request was answered. */
@@ -170,6 +211,8 @@ static void answer_switched(struct switchover_op *s, const char *holder, bool vo
     if (votes_moving)
         op_reply(&s->op, 503, "\"%s\" is the leader now, but the votes have not followed it after %u seconds: keep every "
                               "agent running, and see `pgquorum list`", holder, s->wait_s);
+    else if (o->site[0] != 0 && strcmp(site_of(agent_state(s->op.http->agent), holder), o->site) != 0)
+        op_reply(&s->op, 200, "Switched over to \"%s\" instead of site %s", holder, o->site);
     else if (o->candidate[0] == 0 || strcmp(o->candidate, holder) == 0)
         op_reply(&s->op, 200, "Successfully %s over to \"%s\"", o->failover ? "failed" : "switched", holder);
     else
@@ -270,6 +313,8 @@ static void switchover_propose(struct switchover_op *s)
     command.request.kind = s->order.failover ? REQUEST_FAILOVER : REQUEST_SWITCHOVER;
     memcpy(command.request.leader, s->order.leader, NAME_LEN);
     memcpy(command.request.candidate, s->order.candidate, NAME_LEN);
+    if (s->order.site[0] != 0)
+        snprintf(command.request.candidate, NAME_LEN, REQUEST_SITE_MARK "%s", s->order.site);
     memcpy(command.request.unfenced, s->order.unfenced, NAME_LEN);
     command.request.scheduled_at_us = s->order.scheduled_at_us;
     api_author(s->op.request, command.request.author, sizeof command.request.author);
@@ -284,7 +329,7 @@ static void switchover_start(struct http_request *r, bool failover)
     struct order order = {.failover = failover};
     struct switchover_op *s;
 
-    if (body == NULL || !order_read(r, body, &order))
+    if (body == NULL || !order_read(r, body, &order) || !site_read(r, body, &order))
         return;
     if (order.scheduled_at_us == 0 && !check_possible(r, &order))
         return;

@@ -15,6 +15,7 @@ static const char *const parameters[] = {
     "ident_file",              "log_directory",             "log_filename",
     "include",                 "include_if_exists",         "include_dir",
     "extension_control_path",  "oauth_validator_libraries", "data_directory",
+    "hosts_file",
     "unix_socket_directories", /* the agent logs in there */
     "ssl_ca_file",             "krb_server_keyfile", /* who these vouch for is let in */
     /* procedural languages: code that every session runs, the machine that runs it, the compiler */
@@ -49,6 +50,10 @@ static const char *const sections[] = {
     "postgresql.pg_ident_primary",
     "postgresql.pg_ident_replica",
     "postgresql.pg_ident_standby_leader",
+    "postgresql.pg_hosts", /* a line can have a passphrase command */
+    "postgresql.pg_hosts_primary",
+    "postgresql.pg_hosts_replica",
+    "postgresql.pg_hosts_standby_leader",
 };
 
 static const json_t *at_path(const json_t *document, const char *path)

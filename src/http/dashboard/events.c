@@ -27,7 +27,7 @@ static void events_close(struct http_op *op)
 /* Without the age, which always differs; NULL: out of memory. */
 static char *events_document(const struct http_request *r)
 {
-    json_auto_t *cluster = cluster_document(r->http);
+    json_auto_t *cluster = cluster_document(r);
 
     if (conceal_needed(r))
         cluster = conceal_json(r->http, cluster);

@@ -16,6 +16,7 @@ static const char *const header_names[HEADER_NR] = {
     [HEADER_ORIGIN] = "origin",
     [HEADER_HOST] = "host",
     [HEADER_MEMBER] = API_SOCKET_MEMBER_HEADER,
+    [HEADER_USER_AGENT] = "user-agent",
 };
 
 static int refuse(struct parser *p, int code)
@@ -246,6 +247,7 @@ void parser_request(struct parser *p, struct http_request *r)
     r->if_match = header_value(p, HEADER_IF_MATCH);
     r->origin = header_value(p, HEADER_ORIGIN);
     r->host = header_value(p, HEADER_HOST);
+    r->user_agent = header_value(p, HEADER_USER_AGENT);
     r->member = header_value(p, HEADER_MEMBER);
     r->has_length = p->has_length;
     r->keep_alive = p->keep_alive;

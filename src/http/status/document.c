@@ -258,6 +258,7 @@ static json_t *document_build(struct http *h)
     json_add_text(patroni, "scope", h->config->scope);
     json_add_text(patroni, "name", h->config->name);
     json_add(doc, "patroni", patroni);
+    json_add_text(doc, "site", h->config->site);
     json_add(doc, "pgquorum", document_ours(h));
     return doc;
 }

@@ -130,6 +130,17 @@ static void metrics_postgres(struct metrics *m, struct http *h, const struct hea
           ok ? (uint64_t)facts->server_version : 0);
 }
 
+/* Without TLS it has no sample, so that an alert does not take 0 for an expired certificate. */
+static void metric_api_certificate(struct metrics *m, const struct http *h)
+{
+    const char *name = "patroni_restapi_certificate_expiry";
+    int64_t end_s = local_status_now(h).expiry[CERTIFICATE_API].end_s;
+
+    metric_head(&m->out, name, "gauge", "Epoch seconds when the certificate of the REST API expires.");
+    if (end_s != 0)
+        buf_printf(&m->out, "%s%s %lld\n", name, m->labels, (long long)end_s);
+}
+
 static void metrics_cluster(struct metrics *m, struct http *h)
 {
     const struct member_status *self = agent_self(h->agent);
@@ -154,6 +165,7 @@ static void metrics_cluster(struct metrics *m, struct http *h)
           self->pending_restart);
     gauge(m, "patroni_is_paused", "1 if the cluster is paused, 0 otherwise.", d->pause);
     metric_state(m, h);
+    metric_api_certificate(m, h);
     gauge(m, "patroni_failover_priority", "Failover priority, 0 if this node may not fail over.",
           tags->nofailover || tags->failover_priority < 0 ? 0 : (uint64_t)tags->failover_priority);
 }

@@ -75,6 +75,7 @@ static bool is_tried(const char *name)
                                         "cluster_name",
                                         "hba_file",
                                         "ident_file",
+                                        "hosts_file",
                                         "summarize_wal",
                                         NULL};
 
@@ -116,10 +117,12 @@ static json_int_t file_fingerprint(const char *directory, const char *setting)
 json_t *conf_fingerprints(const char *config_dir, const char *conf)
 {
     json_auto_t *values = values_on_disk(conf);
+    json_t *fingerprints = json_pack("{s:I, s:I}", "ssl", values_fingerprint(values, is_tls), "parameters",
+                                     values_fingerprint(values, is_tried));
 
-    return json_pack("{s:I, s:I, s:I, s:I}", "pg_hba", file_fingerprint(config_dir, "pg_hba"), "pg_ident",
-                     file_fingerprint(config_dir, "pg_ident"), "ssl", values_fingerprint(values, is_tls), "parameters",
-                     values_fingerprint(values, is_tried));
+    EACH_OF(access_files, ACCESS_FILES, file)
+        json_object_set_new(fingerprints, file->setting, json_integer(file_fingerprint(config_dir, file->setting)));
+    return fingerprints;
 }
 
 /* Whether the settings on disk with this fingerprint were in effect on this member, so that it may fall back on them.
@@ -388,7 +391,7 @@ int conf_judge_parameters(struct conf_judge *judge, struct job *job, const char 
     return job->err;
 }
 
-/* ---- pg_hba.conf and pg_ident.conf ---- */
+/* ---- the access_files ---- */
 
 /* The lines before the first entry of the operator's list. */
 static unsigned lines_before_list(const char *text)
@@ -405,10 +408,24 @@ static unsigned lines_before_list(const char *text)
     return lines;
 }
 
+/* Whether a test start has failed on a certificate or a key that the real server could not read either. A relative path
+ * always fails there, because the test has another data directory. */
+static bool names_unreadable_file(const struct conf_judge *judge, const char *log, char ret_error[REASON_LEN])
+{
+    char name[PG_PATH_LEN], path[PG_PATH_LEN];
+
+    if (!conf_start_error(log, ret_error) || sscanf(ret_error, "could not %*[^\"]\"%1000[^\"]", name) != 1)
+        return false;
+    if (strstr(ret_error, "certificate file") == NULL && strstr(ret_error, "key file") == NULL)
+        return false;
+    return access(path_join(path, name[0] == '/' ? "" : judge->program.data_dir, name), R_OK) != 0;
+}
+
 bool conf_judge_access(struct conf_judge *judge, const char *key, const char *path, const char *text)
 {
-    bool hba = strncmp(key, "pg_hba", 6) == 0;
-    const char *setting = hba ? "pg_hba" : "pg_ident";
+    const struct access_file *file = access_file_of(key);
+    const char *setting = file->setting;
+    bool hosts = file == &access_files[ACCESS_HOSTS];
     json_int_t on_disk = file_fingerprint(judge->config_dir, setting);
     char temporary[PG_PATH_LEN + 32], error[REASON_LEN];
     struct job job = {.err = 0};
@@ -423,7 +440,9 @@ bool conf_judge_access(struct conf_judge *judge, const char *key, const char *pa
         return on_disk < 0 || !was_in_effect(judge, setting, on_disk, true);
     }
     snprintf(temporary, sizeof(temporary), "%s%s", path, judge->suffix); /* beside it, for relative includes */
-    settings = json_pack("{s:s}", hba ? "hba_file" : "ident_file", temporary);
+    settings = json_pack("{s:s}", file->parameter, temporary);
+    if (hosts) /* or PostgreSQL does not read it */
+        json_object_update_new(settings, json_pack("{s:s, s:s}", "ssl", "on", "ssl_sni", "on"));
     if (judge->program.major >= 18 && judge->validators != NULL) /* an oauth entry does not load without them */
         json_object_set(settings, OAUTH_VALIDATORS, judge->validators);
     else if (judge->program.major >= 18 &&
@@ -431,7 +450,8 @@ bool conf_judge_access(struct conf_judge *judge, const char *key, const char *pa
         json_object_set_new(settings, OAUTH_VALIDATORS, json_string(buf_cstr(&log)));
     bad = write_atomically(&job, temporary, text, 0600, false) == 0 &&
           server_program_test(&judge->program, settings, &log) &&
-          conf_access_error(buf_cstr(&log), temporary, lines_before_list(text), error);
+          (conf_access_error(buf_cstr(&log), temporary, lines_before_list(text), error) ||
+           (hosts && names_unreadable_file(judge, buf_cstr(&log), error)));
     (void)unlink(temporary);
     if (!bad)
         return true;

@@ -32,7 +32,7 @@ void conf_judge_free(struct conf_judge *judge);
  * 0, or job->err. */
 int conf_judge_parameters(struct conf_judge *judge, struct job *job, const char *path, const char *text,
                           struct buf *out);
-/* Whether `text` may replace the file `path` of the list `key`, which begins with "pg_hba" or "pg_ident". */
+/* Whether `text` may replace the file `path` of the list `key`, which access_file_of() knows. */
 bool conf_judge_access(struct conf_judge *judge, const char *key, const char *path, const char *text);
 /* Sets the refused parameters to their "kept" values. Those of recovery are set in `recovery`, unless that is NULL. */
 void conf_judge_apply(const json_t *refused, json_t *parameters, json_t *recovery);

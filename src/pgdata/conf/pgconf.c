@@ -333,13 +333,19 @@ static int put_recovery_value(const struct pgconf_in *in, json_t *out, const cha
     return put(out, name, text);
 }
 
-/* True when `parameters` of either section name a recovery setting: they replace recovery_conf. */
-static bool parameters_have_recovery(const struct pgconf_in *in)
+/* The section `parameters_ROLE`. A member's own replaces the dynamic one. */
+static const json_t *role_parameters(const struct pgconf_in *in, const char *role)
 {
-    const json_t *sections[] = {json_object_get(in->dynamic, "parameters"),
-                                json_object_get(in->local, "parameters")};
+    char name[64];
 
-    for (size_t i = 0; i < 2; i++) {
+    snprintf(name, sizeof(name), "parameters_%s", role);
+    return pgconf_setting(in->local, in->dynamic, name);
+}
+
+/* True when one of these sections of parameters names a recovery setting: they replace recovery_conf. */
+static bool parameters_have_recovery(const json_t *const *sections, size_t n)
+{
+    for (size_t i = 0; i < n; i++) {
         EACH_KEY(sections[i], key) {
             if (recovery_user(key))
                 return true;
@@ -354,16 +360,19 @@ json_t *pgconf_recovery(const struct pgconf_in *in)
     static const char *const targets[] = {"recovery_target", "recovery_target_name",
                                           "recovery_target_time", "recovery_target_xid",
                                           "recovery_target_lsn"};
+    /* A primary gets the settings that it would have as a standby: pg_rewind and the checks of the archive use them. */
     const json_t *sections[] = {pgconf_setting(in->local, in->dynamic, "recovery_conf"),
                                 json_object_get(in->dynamic, "parameters"),
-                                json_object_get(in->local, "parameters")};
+                                json_object_get(in->local, "parameters"),
+                                role_parameters(in, in->remote ? "standby_leader" : "replica")};
+    const size_t sections_nr = LENGTH_OF(sections);
     json_auto_t *out = json_object();
     json_t *value;
     int rv = 0;
 
     if (in->standby_cluster == NULL && (value = json_object_get(in->archiving, "restore_command")) != NULL)
         rv |= put_recovery_value(in, out, "restore_command", value);
-    for (size_t i = parameters_have_recovery(in) ? 1 : 0; i < 3; i++) {
+    for (size_t i = parameters_have_recovery(sections + 1, sections_nr - 1) ? 1 : 0; i < sections_nr; i++) {
         EACH_PAIR(sections[i], key, given)
             rv |= put_recovery_value(in, out, key, given);
     }
@@ -442,21 +451,13 @@ const char *pgconf_role(const struct pgconf_in *in)
 /* `parameters_<role>` go over `parameters`. */
 static int put_role(const struct pgconf_in *in, json_t *out, struct buf *warnings)
 {
-    const json_t *sections[] = {in->dynamic, in->local};
-    char name[64];
-    int rv = 0;
+    const json_t *parameters = role_parameters(in, pgconf_role(in));
 
-    snprintf(name, sizeof(name), "parameters_%s", pgconf_role(in));
-    for (size_t i = 0; i < 2; i++) {
-        const json_t *parameters = json_object_get(sections[i], name);
-
-        EACH_KEY(parameters, key) {
-            if (controlled_find(key) != NULL)
-                warn(warnings, key, "", "must be the same in every role, ignored for one");
-        }
-        rv |= put_free(in, out, parameters, warnings);
+    EACH_KEY(parameters, key) {
+        if (controlled_find(key) != NULL)
+            warn(warnings, key, "", "must be the same in every role, ignored for one");
     }
-    return rv;
+    return put_free(in, out, parameters, warnings);
 }
 
 static int put_default(json_t *out, const char *name, const char *value)
@@ -531,9 +532,9 @@ json_t *pgconf_parameters(const struct pgconf_in *in, struct buf *warnings)
         rv |= put_default(out, "wal_receiver_status_interval", "1s");
         if (in->major >= 17 && !in->no_slot_sync)
             rv |= put_default(out, "sync_replication_slots", "on");
-        if (in->major >= 17 && in->awaited_slots != NULL && in->awaited_slots[0] != '\0')
-            rv |= put_default(out, "synchronized_standby_slots", in->awaited_slots);
     }
+    if (in->major >= 17 && in->awaited_slots != NULL && in->awaited_slots[0] != '\0')
+        rv |= (in->awaited_slots_win ? put : put_default)(out, "synchronized_standby_slots", in->awaited_slots);
     if (in->lacks_plugin_list)
         (void)json_object_del(out, PGCONF_PLUGIN_LIST);
     if (in->sync_names != NULL) /* also if it is empty: an adopted server's original file may have a value */
@@ -591,14 +592,25 @@ static void append_sorted(struct buf *out, const json_t *object)
     free(names);
 }
 
-static void append_file(struct buf *out, const json_t *parameters, const char *name,
-                        const char *config_dir, const char *file)
+const struct access_file access_files[ACCESS_FILES] = {
+    [ACCESS_HBA] = {.setting = "pg_hba", .parameter = "hba_file", .name = "pg_hba.conf"},
+    [ACCESS_IDENT] = {.setting = "pg_ident", .parameter = "ident_file", .name = "pg_ident.conf"},
+    [ACCESS_HOSTS] = {.setting = "pg_hosts", .parameter = "hosts_file", .name = "pg_hosts.conf", .since = 19},
+};
+
+const struct access_file *access_file_of(const char *key)
+{
+    return FIRST_OF(access_files, ACCESS_FILES, file, starts_with(key, file->setting));
+}
+
+static void append_file(struct buf *out, const struct pgconf_in *in, const json_t *parameters,
+                        const struct access_file *file)
 {
     char path[VALUE_LEN];
 
-    snprintf(path, sizeof(path), "%s/%s", config_dir, file);
-    if (json_object_get(parameters, name) == NULL)
-        append_line(out, name, " = ", path);
+    snprintf(path, sizeof(path), "%s/%s", in->config_dir, file->name);
+    if (in->major >= file->since && json_object_get(parameters, file->parameter) == NULL)
+        append_line(out, file->parameter, " = ", path);
 }
 
 void pgconf_text(const struct pgconf_in *in, const json_t *parameters, const json_t *recovery,
@@ -609,13 +621,14 @@ void pgconf_text(const struct pgconf_in *in, const json_t *parameters, const jso
         buf_printf(out, "archive_command = '" BACKUP_ENDED "'\n");
     if (in->syncfs && in->major >= 14) /* likewise; PostgreSQL's default takes minutes with many files */
         buf_printf(out, "recovery_init_sync_method = 'syncfs'\n");
+    append_file(out, in, parameters, &access_files[ACCESS_HOSTS]); /* likewise: `init --adopt` leaves it in place */
     if (in->include != NULL) {
         append_line(out, "include", " ", in->include);
         buf_append(out, "\n", 1);
     }
     append_sorted(out, parameters);
-    append_file(out, parameters, "hba_file", in->config_dir, "pg_hba.conf");
-    append_file(out, parameters, "ident_file", in->config_dir, "pg_ident.conf");
+    append_file(out, in, parameters, &access_files[ACCESS_HBA]);
+    append_file(out, in, parameters, &access_files[ACCESS_IDENT]);
     if (json_object_size(recovery) > 0) {
         buf_printf(out, "\n# recovery.conf\n");
         append_sorted(out, recovery);

@@ -32,6 +32,11 @@ bool sites_differ(const char *a, const char *b)
     return a[0] != 0 && b[0] != 0 && strcmp(a, b) != 0;
 }
 
+const char *request_site(const struct state_request *request)
+{
+    return request->candidate[0] == REQUEST_SITE_MARK[0] ? request->candidate + 1 : "";
+}
+
 bool sites_commits_survive(const struct state *s, const char *site)
 {
     unsigned outside = 0;

@@ -1,5 +1,6 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/raft/sites.h"
 #include "pgquorum/raft/state.h"
 #include "pgquorum/base/text.h"
 
@@ -183,7 +184,10 @@ static json_t *failover_json(const struct state *s)
         return NULL;
     object = json_object();
     put_text_if(object, "leader", r->leader);
-    put_text_if(object, "member", r->candidate);
+    if (request_site(r)[0] != 0)
+        put_text(object, "site", request_site(r));
+    else
+        put_text_if(object, "member", r->candidate);
     if (r->scheduled_at_us != 0)
         json_object_set_new(object, "scheduled_at", json_time(r->scheduled_at_us, 'T'));
     put_number(object, "id", r->id);

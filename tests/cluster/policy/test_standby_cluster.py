@@ -182,9 +182,11 @@ def test_moving_to_the_other_site_loses_no_commit(make_cluster):
     arrives(second.wait_primary(), old, "moved")
     assert read(new) == read(old) == ["both", "before the check", "after the check", "moved"]
 
-    second.cli("demote-cluster", "--force", "--host", "127.0.0.1", "--port", old.pg_port)
+    second.cli("demote-cluster", "--force", "--host", "127.0.0.1", "--port", old.pg_port,
+               "--application-name", "it's far")
     assert "Warning" not in first.cli("promote-cluster", "--force").stderr
     arrives(first.wait_primary(), new, "moved back")
+    wait_for(lambda: old.sql("select application_name from pg_stat_replication") == [("it's far",)], "the given name")
 
     first.cli("edit-config", "--force", "--pg=default_transaction_read_only=on")
     wait_for(lambda: old.value("select true from pg_file_settings where name = 'default_transaction_read_only'"

@@ -3,6 +3,7 @@
 import os
 import re
 import signal
+import ssl
 import time
 from pathlib import Path
 
@@ -137,6 +138,21 @@ def test_reload_names_what_it_cannot_apply(make_cluster):
     node.extra = {}
     reload(node)
     assert not {"reload_failed", "agent_restart_keys"} & node.rest("/patroni")[1]["pgquorum"].keys()
+
+
+def test_patronis_metric_of_the_api_certificate(make_cluster):
+    cluster = make_cluster(size=1)
+    (node,) = cluster.nodes
+    name = "patroni_restapi_certificate_expiry"
+    cluster.start().wait_healthy()
+    assert metric(node, name) == {}
+    files = Authority(cluster, "api", days=40).issue("n1", node.address)
+    node.extra = {"restapi": {**files, "allow_http": True}}
+    node.write_config()
+    assert node.rest("/reload", "POST", {})[0] == 202
+    printed = run(["openssl", "x509", "-noout", "-enddate", "-in", files["certfile"]]).stdout
+    end = ssl.cert_time_to_seconds(printed.strip().removeprefix("notAfter="))
+    wait_for(lambda: metric(node, name) == {"": end}, "the certificate's end")
 
 
 def test_expiry_of_postgresql_and_api_certificates(make_cluster):

@@ -1,4 +1,4 @@
-"""docs/migration.md, followed step by step on a running Patroni cluster."""
+"""docs/move/patroni.md, followed step by step on a running Patroni cluster."""
 
 import os
 import re
@@ -6,12 +6,13 @@ import shutil
 import stat
 from pathlib import Path
 
+import pytest
 import yaml
 
 from lab import checkers
 from lab.cluster import ROOT, merge
 from lab.features.configuration import wait_ttl
-from lab.features.patroni_cluster import Patroni
+from lab.features.patroni_cluster import Patroni, ServerLog
 from lab.features.slot_consumer import Consumer
 from lab.processes import wait_for
 
@@ -29,26 +30,12 @@ FIRST = {
 
 def managed_parameters():
     """The documented list of what adoption may change."""
-    text = Path(ROOT, "docs", "migration.md").read_text().split("## What changes in PostgreSQL")[1].split("\n## ")[0]
-    return {name for row in re.findall(r"^\| (`.*?) \|", text, re.M) for name in re.findall(r"`(.*?)`", row)}
+    text = Path(ROOT, "docs", "move", "patroni.md").read_text()
+    return set(re.findall(r"`(.*?)`", text.split("Only these parameters can change")[1].split("\n\n")[0]))
 
 
 def settings(node):
     return dict(node.sql("select name, setting from pg_settings"))
-
-
-class ServerLog:
-    """PostgreSQL logs every parameter that a reload changes, however briefly."""
-
-    def __init__(self, node):
-        self.path = Path(node.directory, "pglog", "postgresql.log")
-        self.start = self.path.stat().st_size
-
-    def text(self):
-        return self.path.read_bytes()[self.start:].decode()
-
-    def changed(self):
-        return set(re.findall(r'parameter "(.*?)" (?:changed|removed|cannot be changed)', self.text()))
 
 
 def wait_archived(primary, archive):
@@ -139,10 +126,18 @@ def assert_no_client_error(writers):
 
 
 def test_live_migration_failover_and_the_way_back(make_cluster):
-    cluster = make_cluster()
+    there_and_back(make_cluster(), release=None)
+
+
+@pytest.mark.parametrize("release", [4, 5])
+def test_the_same_with_a_later_patroni(make_cluster, release):
+    there_and_back(make_cluster(), release)
+
+
+def there_and_back(cluster, release):
     archive = Path(cluster.directory, "archive")
     cluster.make_directory(archive)
-    with Patroni(cluster, FIRST) as patroni:
+    with Patroni(cluster, FIRST, release=release) as patroni:
         primary = prepare_patroni(patroni, archive)
         pids = [node.postmaster() for node in cluster.nodes]
         before = {node: settings(node) for node in cluster.nodes}

@@ -82,7 +82,8 @@ def test_a_standby_site_and_the_way_there_and_back(make_cluster):
     wait_for(lambda: slots(east1, "active") == read_from and slots(west1, "active")["west2"] == (True,),
              "the slots to follow")
 
-    for arguments, words in [(["--candidate", "west1"], "--site"), (["--site", "east"], "already"),
+    for arguments, words in [(["--candidate", "west1"], "--site"),
+                             (["--site", "west", "--scheduled", "in 2 hours"], "cannot be scheduled"),
                              (["--site", "north"], "no database host"),
                              (["--site", "west", "--candidate", "east2"], "not a member in that site")]:
         refused = cluster.cli("switchover", "--force", *arguments, check=False)

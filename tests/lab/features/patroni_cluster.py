@@ -1,9 +1,11 @@
-"""Debian's Patroni and etcd, run as programs on the directories and ports of a Cluster whose agents are not started."""
+"""Patroni and etcd, run as programs on the directories and ports of a Cluster whose agents are not started."""
 
 import os
+import re
 import shutil
 import subprocess
 import urllib.request
+from pathlib import Path
 
 import pytest
 import yaml
@@ -13,11 +15,33 @@ from lab.ports import free_ports
 from lab.processes import environment, popen_user, run, wait_for
 
 
+class ServerLog:
+    """PostgreSQL logs every parameter that a reload changes, however briefly."""
+
+    def __init__(self, node):
+        self.path = Path(node.directory, "pglog", "postgresql.log")
+        self.start = self.path.stat().st_size
+
+    def text(self):
+        return self.path.read_bytes()[self.start:].decode()
+
+    def changed(self):
+        return set(re.findall(r'parameter "(.*?)" (?:changed|removed|cannot be changed)', self.text()))
+
+
+def programs_of(release):
+    """The directory with that major release of Patroni. Skips the test without it."""
+    variable = f"PGQUORUM_TEST_PATRONI{release}"
+    return os.environ.get(variable) or pytest.skip(f"needs {variable}: scripts/dev/patroni{release}")
+
+
 class Patroni:
-    def __init__(self, cluster, dcs, etcd_address="127.0.0.1"):
+    def __init__(self, cluster, dcs, etcd_address="127.0.0.1", release=None):
+        """`release` is 4 or 5, or None for Debian's."""
         if not all(shutil.which(program, path=environment()["PATH"]) for program in ("patroni", "etcd")):
             pytest.skip("needs Patroni and etcd: scripts/install-dependencies --tests")
         self.cluster, self.etcd_address = cluster, etcd_address
+        self.programs = programs_of(release) if release else ""
         self.etcd_port, self.etcd_peer_port, self.raft_port = free_ports(3)
         self.processes = {}
         for node in cluster.nodes:
@@ -62,7 +86,8 @@ class Patroni:
 
     def start(self, node):
         env = environment(HOME=node.directory, **{processes.MARK: node.mark})
-        self._spawn(node.name, ["patroni", self.file(node)], node.directory, env, node.launcher)
+        program = os.path.join(self.programs, "patroni")
+        self._spawn(node.name, [program, self.file(node)], node.directory, env, node.launcher)
 
     def stop(self, node):
         process = self.processes[node.name]
@@ -70,14 +95,14 @@ class Patroni:
         wait_for(lambda: process.poll() is not None, f"the end of Patroni on {node}")
 
     def ctl(self, *arguments, **more):
-        command = ["patronictl", "-c", self.file(self.cluster.nodes[0]), *arguments]
+        command = [os.path.join(self.programs, "patronictl"), "-c", self.file(self.cluster.nodes[0]), *arguments]
         return run(command, env=environment(HOME=self.cluster.directory), cwd=self.cluster.directory, **more)
 
-    def bootstrap(self):
+    def bootstrap(self, health_check="/primary"):
         """The first node leads, and the others stream from it."""
         leader, *standbys = self.cluster.nodes
         self.start(leader)
-        wait_for(lambda: leader.status("/primary") == 200, "Patroni's primary")
+        wait_for(lambda: leader.status(health_check) == 200, "Patroni's leader")
         for node in standbys:
             self.start(node)
         self.wait_members(leader)

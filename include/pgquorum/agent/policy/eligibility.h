@@ -133,7 +133,7 @@ uint64_t candidate_lag(uint64_t leader_lsn, uint64_t lsn, uint64_t fork_lsn);
 
 /* ---- placement.c ---- */
 
-/* Sets `away` and `standby_site`, from `site` and `in_sync`. */
+/* Sets `away`, `standby_site` and `outside_home`, from `site` and `in_sync`. */
 void candidate_place(const struct ha_view *v, struct ha_peer *p);
 /* Whether every commit must reach two sites. That does not apply while the primary has no site. */
 bool ha_view_two_sites(const struct ha_view *v);

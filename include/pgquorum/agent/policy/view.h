@@ -41,6 +41,7 @@ struct ha_peer { /* another member, known by its record or its status */
     char site[NAME_LEN]; /* "" none */
     bool away;           /* its site is not the primary's, and site_mode gives that a meaning */
     bool standby_site;   /* ... namely that it neither leads nor confirms commits */
+    bool outside_home;   /* the primary has a site, and this member is not in it; in any site_mode */
     struct pg_upstream address; /* how to reach its PostgreSQL; host "" unknown */
     bool fresh;        /* its newest status is at most 2 s old */
     bool log_ahead;    /* dcs_lacks_entries_of(); known only until this node has started (other_side.h) */
@@ -180,6 +181,7 @@ struct ha_cluster {
     bool config_bootstrapping; /* stored by a node that was about to run initdb */
     bool config_provisional;   /* that of a backup, which bootstrap.method restores, is still to follow */
     bool request_due;          /* the request's scheduled time is reached, or it has none */
+    char request_site[NAME_LEN]; /* while it is due: the successor must be there; "" anywhere */
     enum site_mode site_mode;  /* sites_mode() */
     char home[NAME_LEN];       /* sites_home() */
     char site_alone[NAME_LEN]; /* as in struct state */

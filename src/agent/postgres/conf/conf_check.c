@@ -38,8 +38,9 @@ static uint64_t input_hash(const struct pg *pg, const struct pgconf_in *in, json
     /* A promotion removes this one. A test would then delay the next change of the synchronous set. */
     if (member_is(values, "wal_retrieve_retry_interval", PGCONF_STANDBY_RETRY))
         json_object_del(values, "wal_retrieve_retry_interval");
-    all = json_pack("[o, O?, O?, O?]", values, in->refused, settings_access_list(pg, "pg_hba", pgconf_role(in)),
-                    settings_access_list(pg, "pg_ident", pgconf_role(in)));
+    all = json_pack("[o, O?]", values, in->refused);
+    EACH_OF(access_files, ACCESS_FILES, file)
+        json_array_append_new(all, json_pack("O?", settings_access_list(pg, file->setting, pgconf_role(in))));
     text = json_dumps(all, JSON_COMPACT | JSON_SORT_KEYS);
     return text != NULL ? (uint64_t)crc32c(1, text, strlen(text)) << 32 | (uint32_t)strlen(text) : 0;
 }

@@ -70,7 +70,7 @@ struct check_task {
     struct job job;
     struct conf_judge *judge;
     json_t *confs;  /* the distinct texts of postgresql.conf, as keys */
-    json_t *access; /* key of a changed pg_hba or pg_ident list: text of the file */
+    json_t *access; /* key of a changed list of one of the access_files: text of the file */
     json_t *report;
     void (*cb)(void *ctx, json_t *report);
     void *ctx;
@@ -90,8 +90,7 @@ static void check_run(struct job *job)
     EACH_PAIR(check->access, key, value) {
         char path[PG_PATH_LEN + 32];
 
-        snprintf(path, sizeof(path), "%s/%s.conf", check->judge->config_dir,
-                 strncmp(key, "pg_hba", 6) == 0 ? "pg_hba" : "pg_ident");
+        snprintf(path, sizeof(path), "%s/%s", check->judge->config_dir, access_file_of(key)->name);
         (void)conf_judge_access(check->judge, key, path, json_string_value(value));
     }
 }
@@ -128,10 +127,11 @@ static void add_conf(struct check_task *check, const struct pgconf_in *in)
 static void add_access(struct check_task *check, const struct pg *pg, json_t *section)
 {
     EACH_PAIR(section, key, list) {
+        const struct access_file *file = access_file_of(key);
         buf_auto text = {.max = TEXT_MAX};
 
-        if ((strncmp(key, "pg_hba", 6) != 0 && strncmp(key, "pg_ident", 8) != 0) || json_array_size(list) == 0 ||
-            json_equal(list, json_object_get(pg->dynamic, key)) || json_object_size(check->access) >= 8)
+        if (file == NULL || pg->major < file->since || json_array_size(list) == 0 ||
+            json_equal(list, json_object_get(pg->dynamic, key)) || json_object_size(check->access) >= 4 * ACCESS_FILES)
             continue;
         settings_access_text(pg, section, key, list, &text);
         json_object_set_new(check->access, key, json_string(buf_cstr(&text)));

@@ -220,9 +220,12 @@ static void put_pinned(struct buf *out, const char *keyword, const char *value)
  * PostgreSQL keeps 63 bytes of an application_name, so each half is cut to leave room for the other. */
 static void put_receiver_name(const struct pg *pg, const struct pg_upstream *up, struct buf *out)
 {
-    char name[NAME_LEN];
+    char name[NAME_LEN], given[ADDR_LEN];
+    bool has_given = pgconf_scalar(json_given(pg->standby_cluster, "application_name"), given, sizeof(given));
 
-    if (up->remote && pg->scope_in_application_name)
+    if (up->remote && has_given && given[0] != '\0')
+        snprintf(name, sizeof(name), "%.63s", given);
+    else if (up->remote && pg->scope_in_application_name)
         snprintf(name, sizeof(name), "%.31s/%.31s", pg->config->scope, pg->config->name);
     else if (up->anonymous)
         snprintf(name, sizeof(name), "%.52s/uncompared", pg->config->name);

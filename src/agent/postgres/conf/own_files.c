@@ -16,16 +16,19 @@ enum {
     LOG_EVERY_MS = 60000,
 };
 
-static const char *const names[OWN_FILES] = {"postgresql.conf", "pg_hba.conf", "pg_ident.conf"};
-
 /* ---- in the thread pool ---- */
+
+static const char *name_of(unsigned i)
+{
+    return i == 0 ? "postgresql.conf" : access_files[i - 1].name;
+}
 
 static unsigned index_of(const struct file_action *a)
 {
     const char *name = strrchr(a->path, '/');
 
     for (unsigned i = 1; i < OWN_FILES; i++) {
-        if (name != NULL && same_text(name + 1, names[i]))
+        if (name != NULL && same_text(name + 1, name_of(i)))
             return i;
     }
     return 0; /* postgresql.config_base_name can change this file's name */
@@ -50,13 +53,13 @@ int own_files_write(struct files *files, const struct file_action *a)
     bool foreign = watched && !same_text(found, *last) && !same_text(found, a->text);
 
     if (foreign)
-        text_append_item(files->foreign, sizeof(files->foreign), ", ", names[i]);
+        text_append_item(files->foreign, sizeof(files->foreign), ", ", name_of(i));
     /* Each start writes postgresql.conf again. An access file stays as it is if PostgreSQL refuses the new rules. */
     if (files_write(files, a, i != 0) != 0)
         return files->job.err;
     text_replace(last, strdup(a->text));
     if (foreign && found != NULL)
-        save_foreign(files, names[i], found);
+        save_foreign(files, name_of(i), found);
     return 0;
 }
 

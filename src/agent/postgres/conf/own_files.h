@@ -6,6 +6,7 @@
 #define PGQUORUM_OWN_FILES_H
 
 #include "pgquorum/base/log.h"
+#include "pgquorum/pgdata/pgconf.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -14,7 +15,7 @@ struct file_action;
 struct files;
 struct pg;
 
-enum { OWN_FILES = 3 }; /* postgresql.conf, pg_hba.conf and pg_ident.conf */
+enum { OWN_FILES = 1 + ACCESS_FILES }; /* postgresql.conf comes first */
 
 struct own_files {
     /* What this agent has last written; NULL nothing. Only file actions use these, and they run in turn. */

@@ -88,18 +88,20 @@ void settings_admit_clients(void *ctx)
     settings_apply(pg);
 }
 
-/* `setting` is "pg_hba" or "pg_ident", and `parameter` the one that names the operator's own file. */
-static void add_lines(struct pg *pg, struct files *files, const json_t *parameters, const char *parameter,
-                      const char *role, const char *setting, const char *file)
+static void add_lines(struct pg *pg, struct files *files, const json_t *parameters, const struct pgconf_in *in,
+                      const struct access_file *file)
 {
-    const json_t *list = settings_access_list(pg, setting, role);
+    const char *setting = file->setting, *parameter = file->parameter;
+    const json_t *list = settings_access_list(pg, setting, pgconf_role(in));
     bool generated = json_object_get(parameters, parameter) == NULL && json_array_size(list) > 0;
     bool hba = strcmp(setting, "pg_hba") == 0;
     json_auto_t *restricted = NULL;
     buf_auto text = {.max = TEXT_MAX};
     char path[PG_PATH_LEN];
 
-    path_join(path, pg->config_dir, file);
+    if (in->major < file->since)
+        return;
+    path_join(path, pg->config_dir, file->name);
     if (hba)
         pg->shut_out.generates_rules = generated;
     if (!generated)
@@ -179,6 +181,19 @@ static const char *sync_names_to_write(const struct pg *pg)
     return NULL;
 }
 
+static bool keeps_logical_slots(const struct pg *pg)
+{
+    return pg->slots.logical || pg->slots.route.relay || pg->slots.route.synced;
+}
+
+/* The synchronized_standby_slots to write; NULL none. */
+static const char *awaited_slots_to_write(const struct pg *pg)
+{
+    if (pg->slots.awaited_as_found)
+        return pg->facts.awaited_slots;
+    return keeps_logical_slots(pg) || pg->manages_awaited_slots ? pg->slots.awaited : NULL;
+}
+
 /* Adds the files of promotion_block.h, and their line to `conf`. A full Raft disk must not keep a standby down, so a
  * failure is ignored here. sync_names.c then warns, and provenance.c relies only on a block that it has seen. */
 static void add_block(const struct pg *pg, struct files *files, struct buf *conf)
@@ -246,10 +261,11 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
         .archive_only = pg->wal_retry.relaxed,
         .remote = standby && pg->upstream.remote,
         .lacks_plugin_list = conf_check_lacks_plugin_list(pg),
-        .logical_slots = pg->slots.logical || pg->slots.route.relay || pg->slots.route.synced,
+        .logical_slots = keeps_logical_slots(pg),
         .no_slot_sync = !(pg->slots.logical || pg->slots.route.synced) || pg->slots.route.no_sync,
         .no_feedback = pg->slots.no_feedback,
-        .awaited_slots = pg->slots.awaited,
+        .awaited_slots = awaited_slots_to_write(pg),
+        .awaited_slots_win = pg->manages_awaited_slots,
         .limits = standby && pg->control.has_limits ? &pg->control : NULL,
         .held = json_object(),
         .refused = json_object(),
@@ -306,9 +322,10 @@ static json_t *add_files(struct pg *pg, bool standby, struct files *files)
         if (blocked)
             add_block(pg, files, &text);
         add_socket_dirs(parameters, files);
-        add_lines(pg, files, parameters, "hba_file", pgconf_role(&in), "pg_hba", "pg_hba.conf");
+        add_lines(pg, files, parameters, &in, &access_files[ACCESS_HBA]);
         shut_out_add_action(pg, files);
-        add_lines(pg, files, parameters, "ident_file", pgconf_role(&in), "pg_ident", "pg_ident.conf");
+        add_lines(pg, files, parameters, &in, &access_files[ACCESS_IDENT]);
+        add_lines(pg, files, parameters, &in, &access_files[ACCESS_HOSTS]);
         if (!access_only)
             files_add_call(files, conf_check_write_parameters, conf, NULL, buf_cstr(&text));
         path_join(path, pg->data_dir, "postgresql.auto.conf");
@@ -580,6 +597,7 @@ void settings_server_started(struct pg *pg)
 
 void settings_server_gone(struct pg *pg)
 {
+    pg->slots.awaited_as_found = false;
     pg->facts.reload_us = 0;
     pg->facts.pending_restart = false;
     text_replace(&pg->facts.pending_restart_reason, NULL);
@@ -591,6 +609,7 @@ void settings_server_up(struct pg *pg)
         if (pg->epoch == 0)
             pg->epoch = pg->facts.epoch_loaded;
         pg->settings.reload_forced = true;
+        pg->slots.awaited_as_found = !pg->facts.recovery;
     }
     uv_timer_start(&pg->settings.timer, pending_timer_cb, 0, 0);
     settings_apply(pg);

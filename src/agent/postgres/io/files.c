@@ -31,7 +31,7 @@
 /* A failure must not count as a change: that causes a reload, and each reload another attempt (own_files.h). */
 static int replace(struct files *files, const char *path, const char *text, int mode, bool sync)
 {
-    int rv = write_atomically(&files->job, path, text, mode, sync);
+    int rv = write_through_link(&files->job, path, text, mode, sync);
 
     files->changed |= rv == 0;
     return rv;
@@ -54,7 +54,7 @@ static int do_ensure(struct files *files, const struct file_action *a, int flags
     fd_auto fd = -1;
 
     if (a->text != NULL && (stat(a->path, &st) != 0 ? errno == ENOENT : st.st_size == 0))
-        return write_atomically(&files->job, a->path, a->text, a->mode, true);
+        return write_through_link(&files->job, a->path, a->text, a->mode, true);
     fd = group_access_open(a->path, O_WRONLY | flags);
     return fd >= 0 ? 0 : file_failed(&files->job, "create", a->path);
 }

@@ -62,6 +62,7 @@ static void rewind_close(void *state)
     struct rewind *own = state;
 
     buf_close(&own->check.made_writable);
+    buf_close(&own->check.links);
     free(own->held);
 }
 

@@ -20,10 +20,12 @@
 #include "pgdata/wal/segment.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
+#include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/pgdata/pgparse.h"
 
 #include <errno.h>
+#include <fnmatch.h>
 #include <fts.h>
 #include <inttypes.h>
 #include <stdio.h>
@@ -75,7 +77,7 @@ struct target {
     uint64_t spared_end;   /* ... and below this one, although it does not see them on the source */
     uint64_t needed_bytes; /* as in pg_result */
     bool wal_fits;
-    struct buf made_writable;
+    struct buf made_writable, links; /* as in struct rewind_check */
 };
 
 /* ---- in the thread pool ---- */
@@ -106,6 +108,34 @@ static void check_writable(struct target *target, const FTSENT *entry, const cha
     }
 }
 
+/* pg_rewind fails on a link where the source shows a file. So a copy takes the place of a linked configuration file. */
+static void set_link_aside(struct target *target, const char *path)
+{
+    char link[PG_PATH_LEN];
+    ssize_t len = readlink(path, link, sizeof(link) - 1);
+    text_auto *text = file_read(path, NULL);
+
+    if (len <= 0 || text == NULL || write_atomically(&target->job, path, text, 0600, true) != 0)
+        return;
+    link[len] = '\0';
+    buf_append(&target->links, path, strlen(path) + 1);
+    buf_append(&target->links, link, strlen(link) + 1);
+}
+
+static void put_links_back(const struct buf *links)
+{
+    for (size_t at = 0; at < links->len;) {
+        const char *path = (const char *)links->bytes + at, *link = path + strlen(path) + 1;
+        char temporary[PG_PATH_LEN + 16];
+
+        snprintf(temporary, sizeof(temporary), "%s.tmp", path);
+        (void)unlink(temporary);
+        if (symlink(link, temporary) == 0)
+            (void)rename(temporary, path);
+        at += strlen(path) + strlen(link) + 2;
+    }
+}
+
 static bool is_spared(const struct target *target, const char *file_name)
 {
     uint32_t timeline;
@@ -123,6 +153,8 @@ static void visit(struct target *target, FTS *tree, FTSENT *entry)
     if (entry->fts_info == FTS_SL &&
         (strcmp(name, "pg_wal") == 0 || (entry->fts_level == 2 && starts_with(name, "pg_tblspc/"))))
         fts_set(tree, entry, FTS_FOLLOW);
+    if (entry->fts_info == FTS_SL && entry->fts_level == 1 && fnmatch("*.conf", name, 0) == 0)
+        set_link_aside(target, entry->fts_path);
     if (entry->fts_info == FTS_F || entry->fts_info == FTS_D)
         check_writable(target, entry, name);
     if (entry->fts_info == FTS_F && starts_with(name, "pg_wal/") && entry->fts_statp->st_nlink > 1)
@@ -205,6 +237,7 @@ static void modes_run(struct job *job)
             (void)chmod(path, file.st_mode & ALLPERMS & ~(mode_t)S_IWUSR);
         at += strlen(path) + 1;
     }
+    put_links_back(&((struct target *)(void *)job)->links);
 }
 
 /* ---- on the loop ---- */
@@ -220,11 +253,13 @@ static void target_close(struct job *job)
 
     free(target->source_files);
     buf_close(&target->made_writable);
+    buf_close(&target->links);
 }
 
 static struct target target_of(const struct pg *pg, void (*run)(struct job *job))
 {
-    struct target target = {.job = {.run = run, .close = target_close}, .made_writable.max = PG_OUTPUT_MAX};
+    struct target target = {
+        .job = {.run = run, .close = target_close}, .made_writable.max = PG_OUTPUT_MAX, .links.max = PG_OUTPUT_MAX};
 
     snprintf(target.data_dir, sizeof(target.data_dir), "%s", pg->data_dir);
     return target;
@@ -235,8 +270,10 @@ static void target_checked(struct pg *pg, int err)
     const struct target *target = (const struct target *)(void *)pg->op.done_job;
 
     self(pg)->ret->wal_fits = target != NULL && target->wal_fits;
-    if (target != NULL)
+    if (target != NULL) {
         buf_append(&self(pg)->ret->made_writable, target->made_writable.bytes, target->made_writable.len);
+        buf_append(&self(pg)->ret->links, target->links.bytes, target->links.len);
+    }
     if (target != NULL && err == ERR_NOSPACE) {
         pg->op.result.obstacle = REWIND_NO_ROOM;
         pg->op.result.needed_bytes = target->needed_bytes;
@@ -323,6 +360,7 @@ void seq_rewind_check(struct pg *pg, struct rewind_check *ret, op_next after)
     op_enter(pg, &sequence, after);
     self(pg)->ret = ret;
     buf_init(&ret->made_writable, PG_OUTPUT_MAX);
+    buf_init(&ret->links, PG_OUTPUT_MAX);
     if (!settings_upstream_params(pg, settings_rewind_role(pg), pg->compared.host, &params))
         (void)settings_upstream_params(pg, settings_rewind_role(pg), 0, &params);
     sql_param(&params, "tcp_user_timeout", "20000");
@@ -336,5 +374,6 @@ struct job *rewind_check_undo(const struct pg *pg, const struct rewind_check *ch
     struct target target = target_of(pg, modes_run);
 
     buf_append(&target.made_writable, check->made_writable.bytes, check->made_writable.len);
+    buf_append(&target.links, check->links.bytes, check->links.len);
     return JOB_COPY(target);
 }

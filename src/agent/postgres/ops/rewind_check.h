@@ -10,12 +10,13 @@ struct rewind_check {
     uint64_t skipped_bytes;   /* of the source's WAL, which the filter leaves out */
     bool wal_fits;            /* the disk has room even if removed WAL segments stay allocated */
     struct buf made_writable; /* paths, each with its NUL; the caller closes it */
+    struct buf links;         /* likewise: the path and the target of each link that a copy has replaced */
 };
 
 /* Check that pg_rewind can finish, and make read-only files writable for it. `after` gets ERR_CONN
  * if the source is only unavailable for now. */
 void seq_rewind_check(struct pg *pg, struct rewind_check *ret, op_next after);
-/* A task that makes those files read-only again. NULL when out of memory. */
+/* A task that makes those files read-only again, and puts the links back. NULL when out of memory. */
 struct job *rewind_check_undo(const struct pg *pg, const struct rewind_check *check);
 
 #endif

@@ -345,8 +345,9 @@ void slots_want(void *ctx, const struct slot_want *slots, unsigned n)
         to->wanted[to->wanted_nr++] = slots[i];
         to->logical = to->logical || slots[i].logical;
     }
-    if (to->logical == logical && strcmp(to->awaited, awaited) == 0)
+    if (to->logical == logical && strcmp(to->awaited, awaited) == 0 && !to->awaited_as_found)
         return;
+    to->awaited_as_found = false;
     memcpy(to->awaited, awaited, sizeof(awaited));
     settings_apply(pg); /* hot_standby_feedback, synchronized_standby_slots */
 }

@@ -33,6 +33,7 @@ struct slots {
     unsigned wanted_nr; /* declared ones */
     struct slot_want wanted[SERVER_SLOTS_MAX];
     char awaited[AWAITED_LEN]; /* synchronized_standby_slots */
+    bool awaited_as_found;     /* an adopted primary keeps its own list, until the agent has planned one for it */
     struct slot_route route;
     uint64_t hurried_ms, woken_ms; /* when the sync worker was last woken: for a temporary copy; by a step */
     unsigned doubted_nr;           /* unverified copies; a promotion drops them even if they still have a marker file */

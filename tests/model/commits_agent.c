@@ -38,6 +38,14 @@ const struct identity *dcs_identity(const struct dcs *d)
     return &identity;
 }
 
+bool dcs_supports(const struct dcs *d, enum command_type type, char why_not[REASON_LEN])
+{
+    (void)d;
+    (void)type;
+    why_not[0] = '\0';
+    return true;
+}
+
 static int apply(const struct command *c)
 {
     buf_auto encoded = {.max = COMMAND_LEN_MAX};

@@ -146,7 +146,7 @@ static void test_roles(void **state)
     json_decref(p);
     p = pgconf_recovery(&in);
     assert_string_equal(value(p, "recovery_min_apply_delay"), "1h");
-    assert_string_equal(value(p, "restore_command"), "(none)");
+    assert_string_equal(value(p, "restore_command"), "x");
     json_decref(p);
     in.remote = true;
     p = pgconf_recovery(&in);

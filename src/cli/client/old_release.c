@@ -36,12 +36,22 @@ bool status_release_refused(const json_t *status, char errmsg[ERRMSG_LEN])
     return release_refused(status_name(status), status_version(status), errmsg);
 }
 
-bool recorded_release_refused(const json_t *state, const char *member, char errmsg[ERRMSG_LEN])
+static const char *recorded_version(const json_t *state, const char *member)
 {
     char key[sizeof("members/") + NAME_LEN];
 
     snprintf(key, sizeof(key), "members/%s", member);
-    return release_refused(member, member_text(json_object_get(state, key), "version"), errmsg);
+    return member_text(json_object_get(state, key), "version");
+}
+
+bool recorded_release_refused(const json_t *state, const char *member, char errmsg[ERRMSG_LEN])
+{
+    return release_refused(member, recorded_version(state, member), errmsg);
+}
+
+bool recorded_release_is_upgraded(const json_t *state, const char *member)
+{
+    return release_is_upgraded(recorded_version(state, member));
 }
 
 bool release_check_is_due(const struct cli *cli, const struct cluster *c)

@@ -11,6 +11,7 @@ bool release_refused(const char *member, const char *version, char errmsg[ERRMSG
 bool status_release_refused(const json_t *status, char errmsg[ERRMSG_LEN]);
 /* By the member's record in an answer to /state. */
 bool recorded_release_refused(const json_t *state, const char *member, char errmsg[ERRMSG_LEN]);
+bool recorded_release_is_upgraded(const json_t *state, const char *member);
 /* By the answer to /patroni of the agent at c->base, and the records of the members that it reaches. */
 bool cluster_release_refused(const struct cluster *c, const json_t *status, char errmsg[ERRMSG_LEN]);
 

@@ -1,4 +1,5 @@
 #include "cli/client/move_losses.h"
+#include "cli/client/old_release.h"
 #include "cli/internal.h"
 #include "cli/wait.h"
 #include "pgquorum/agent/procedures/procedure.h"
@@ -97,6 +98,9 @@ static int order_candidate(const struct cli *cli, const struct cluster *c, struc
     if (given == NULL && !forced(cli) && (o->failover || o->site == NULL) &&
         prompt_text(cli, question, "", o->candidate, sizeof(o->candidate)) != 0)
         return 1;
+    if (o->candidate[0] == '\0' && !o->failover && o->site != NULL &&
+        !recorded_release_is_upgraded(c->state, member_text(leader, "name")))
+        return cli_error(cli, "The leader's agent is not upgraded yet, and would ignore --site; add --candidate");
     if (o->candidate[0] == '\0')
         return o->failover
                    ? cli_error(cli, "Failover could be performed only to a specific candidate")

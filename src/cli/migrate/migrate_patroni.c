@@ -37,6 +37,7 @@ static bool check_identity(struct migration *m, const char *base)
 {
     json_auto_t *status = ask(m, base, "/patroni");
     const char *scope = member_text(json_object_get(status, "patroni"), "scope");
+    const char *site = member_text(status, "site"), *own_site = m->cli->config->site;
 
     if (status == NULL)
         return false;
@@ -45,6 +46,9 @@ static bool check_identity(struct migration *m, const char *base)
     } else if (strcmp(scope, m->cli->config->scope) != 0) {
         finding_error(&m->findings, "%s serves the cluster '%s', but the file is for '%s'", base, scope,
                       m->cli->config->scope);
+    } else if (site[0] != '\0' && (own_site == NULL || strcmp(site, own_site) != 0)) {
+        finding_error(&m->findings, "Patroni runs in a site that the file does not name; write `site: %s` into it",
+                      site);
     }
     return m->findings.errors == 0;
 }

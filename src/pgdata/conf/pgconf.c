@@ -360,7 +360,8 @@ json_t *pgconf_recovery(const struct pgconf_in *in)
     static const char *const targets[] = {"recovery_target", "recovery_target_name",
                                           "recovery_target_time", "recovery_target_xid",
                                           "recovery_target_lsn"};
-    /* A primary gets the settings that it would have as a standby: pg_rewind and the checks of the archive use them. */
+    /* A primary gets the settings that it would have as a standby: pg_rewind and the checks of the archive use them.
+     * The role's section only overrides single keys, so that it cannot end a delay without naming it. */
     const json_t *sections[] = {pgconf_setting(in->local, in->dynamic, "recovery_conf"),
                                 json_object_get(in->dynamic, "parameters"),
                                 json_object_get(in->local, "parameters"),
@@ -372,7 +373,7 @@ json_t *pgconf_recovery(const struct pgconf_in *in)
 
     if (in->standby_cluster == NULL && (value = json_object_get(in->archiving, "restore_command")) != NULL)
         rv |= put_recovery_value(in, out, "restore_command", value);
-    for (size_t i = parameters_have_recovery(sections + 1, sections_nr - 1) ? 1 : 0; i < sections_nr; i++) {
+    for (size_t i = parameters_have_recovery(sections + 1, 2) ? 1 : 0; i < sections_nr; i++) {
         EACH_PAIR(sections[i], key, given)
             rv |= put_recovery_value(in, out, key, given);
     }

@@ -115,6 +115,10 @@ def test_sites_role_sections_and_a_delayed_standby(make_cluster):
         assert under_patroni == [["9MB", "true", "0"], ["9MB", "true", "0"], ["4MB", "", "1h"]]
         assert "site_mode=synchronous" in refusal(patroni, primary)
         patroni.ctl("edit-config", "--force", "-s", "site_mode=synchronous")
+        with_site = Path(patroni.file(primary)).read_text()
+        Path(patroni.file(primary)).write_text(yaml.safe_dump(yaml.safe_load(with_site) | {"site": None}))
+        assert "write `site: east`" in refusal(patroni, primary), "as with PATRONI_SITE"
+        Path(patroni.file(primary)).write_text(with_site)
         logs = {node: ServerLog(node) for node in cluster.nodes}
         with cluster.writers(each=False, limit=60) as writers:
             writers.wait_writes()

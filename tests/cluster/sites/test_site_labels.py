@@ -3,7 +3,7 @@
 import json
 from datetime import UTC, datetime, timedelta
 
-from lab.features.releases import LAST, install
+from lab.features.releases import LAST, install, use
 from lab.features.replicas import reinit
 from lab.processes import run, wait_for
 
@@ -93,3 +93,15 @@ def test_promoted(make_cluster):
         for program in (cluster.binary, released):
             assert f"port={n2.pg_port}" in run([program, "-c", n3.config_path, "dsn", "-r", "leader"]).stdout
     assert cluster.settle() is n2 and role_in_list(cluster.binary) == "Leader"
+
+
+def test_a_leader_of_the_last_release_gets_no_site(make_cluster):
+    cluster = labelled(make_cluster)
+    leader = cluster.nodes[0]
+    use(leader, install(cluster, LAST))
+    assert cluster.settle() is leader
+    when = (datetime.now(UTC) + timedelta(hours=1)).isoformat()
+    result = run([cluster.binary, "-c", leader.config_path, "switchover", "--site", "west", "--force",
+                  "--scheduled", when], check=False)
+    assert result.returncode == 1 and "add --candidate" in result.stderr
+    assert "scheduled_switchover" not in leader.rest("/cluster")[1]

@@ -22,6 +22,7 @@
 enum { LOCK_TRIES = 20 };
 
 #define TIMELINE_KEY "the timeline"
+#define SETTINGS_KEY "the settings"
 
 /* A table's own row is also written by TRUNCATE and VACUUM FULL. That of its type shows a change of name. */
 static const char catalog_sql[] =
@@ -92,6 +93,7 @@ void changes_remember(struct import *im)
     json_array_append_new(options, json_sprintf("--snapshot=%s", im->source.snapshot));
     json_replace(&im->follow.catalog, read_catalog(im));
     json_add(im->follow.catalog, TIMELINE_KEY, publisher_timeline(im));
+    json_add(im->follow.catalog, SETTINGS_KEY, meanings_remember(im));
     statements = read_statements(im, options);
     json_replace(&im->follow.definitions, as_keys(statements));
 }
@@ -165,6 +167,7 @@ void changes_find(struct import *im)
     const char *obstacle;
 
     check_timeline(im);
+    meanings_compare_again(im, json_object_get(f->catalog, SETTINGS_KEY));
     json_replace(&f->catalog_now, read_catalog(im));
     json_replace(&f->statements, read_statements(im, im->source.exclusions));
     if (db_failed(im->setup))

@@ -4,7 +4,8 @@
  * A new statement is run. One that the source no longer has is undone by dropping its object. That object is then
  * `gone`, and so is whatever names it or falls with it; all of these that the source still has are created again. So a
  * table that was detached or changed is made anew, and copied. Nothing is dropped with CASCADE, so the server refuses a
- * plan that overlooks an object which needs a dropped one. */
+ * plan that overlooks an object which needs a dropped one. Any other statement that the source no longer has is an
+ * obstacle, unless we know that it falls with its subject. */
 #ifndef PGQUORUM_CLI_DATABASE_DIFFERENCES_H
 #define PGQUORUM_CLI_DATABASE_DIFFERENCES_H
 
@@ -23,7 +24,7 @@ enum addition_time {
 };
 
 struct differences {
-    json_t *gone;  /* as keys, the names of relations; see relation_name */
+    json_t *gone;  /* as keys, the names of relations (see relation_name) and of constraints */
     json_t *drops; /* statements, which may succeed only after others of them */
     json_t
         *loosenings; /* those that must not wait for the catch-up, each as the value of the statement that it undoes */

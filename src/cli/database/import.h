@@ -270,6 +270,8 @@ void source_open_server(struct import *im, const char *uri);
 PGconn *source_log_in_again(struct import *im, const char *replication);
 /* Opens source.server so, for --finish. */
 void source_open_again(struct import *im);
+/* Logs in with these options in the place of that string's, which hide settings. The caller checks PQstatus. */
+PGconn *source_log_in_unpinned(struct import *im, const char *options);
 /* Refuses any pooler, since its idle backends would count as clients at --finish. */
 void source_refuse_pooler(struct import *im);
 /* A further session with that string, but for one keyword's value. The caller checks PQstatus. */
@@ -316,6 +318,11 @@ void meanings_read_source(struct import *im);
 void meanings_read_statement(struct import *im, const char *sql);
 /* Postpones a setting of the database for each difference from the source. For a file, prints what is assumed. */
 void meanings_compare(struct import *im);
+/* The source's settings that an import may carry over, and the options of SOURCE, for meanings_compare_again. */
+json_t *meanings_remember(struct import *im);
+/* For --finish: postpones those that have changed since, and notes them in `memory`. Refuses one that changes results.
+ * An import that 0.9.0 has begun has no memory. */
+void meanings_compare_again(struct import *im, const json_t *memory);
 /* Gives the loader's present and later sessions the database's values. */
 void meanings_apply(struct import *im);
 /* Opens the loader's session again, with those values in the place of our own. The programs inherit them from it. */

@@ -95,14 +95,19 @@ static const char statement_sql[] =
     "  lower(m[2] COLLATE \"C\"))), ', '), quote_literal(''))"
     "  FROM regexp_matches($2, '\"((?:[^\"]|\"\")*)\"|([^\",[:space:]]+)', 'g') m) END)";
 
+static void postpone_setting(struct import *im, const char *name, const char *value)
+{
+    result_auto *sql = DB_ROWS(&im->superuser, statement_sql, name, value, im->stage);
+
+    json_array_append_new(im->postponed, json_string_nocheck(result_text(sql, 0, 0)));
+}
+
 static void carry_over(struct import *im, const char *name, const char *theirs, const char *ours)
 {
-    result_auto *sql = DB_ROWS(&im->superuser, statement_sql, name, theirs, im->stage);
-
     setup_say(im->setup, "    the database gets %s = '%s' as at the source; this cluster has '%s'", name, theirs, ours);
     if (find_meaning(name) != NULL)
         json_add_text(im->contents.settings, name, theirs);
-    json_array_append_new(im->postponed, json_string_nocheck(result_text(sql, 0, 0)));
+    postpone_setting(im, name, theirs);
 }
 
 static json_t *read_carried(struct import *im)
@@ -117,16 +122,22 @@ static json_t *read_carried(struct import *im)
     return carried;
 }
 
+static bool is_of_login(const json_t *setting)
+{
+    static const char *const sources[] = {"user", "database user", "client", NULL};
+
+    return text_listed(sources, member_text(setting, "source"));
+}
+
 /* The other settings are only named, because a value may be a secret. */
 static void compare_with_source(struct import *im, const json_t *here)
 {
-    static const char *const of_login[] = {"user", "database user", "client", NULL};
     json_auto_t *carried = read_carried(im);
     buf_auto others = {.max = STATEMENT_MAX};
 
     EACH_PAIR(im->source.settings, name, setting) {
         const char *theirs = member_text(setting, "value"), *ours = member_text(json_object_get(here, name), "value");
-        bool is_own = text_listed(of_login, member_text(setting, "source")), may_carry = member_flag(carried, name);
+        bool is_own = is_of_login(setting), may_carry = member_flag(carried, name);
         bool is_changed = !member_is(setting, "source", "default") && !member_is(setting, "source", "override");
 
         if (may_carry && is_own) {
@@ -179,6 +190,56 @@ void meanings_compare(struct import *im)
         compare_with_source(im, here);
     else
         say_assumed(im, here);
+}
+
+json_t *meanings_remember(struct import *im)
+{
+    json_auto_t *carried = read_carried(im);
+    const char *options = PQoptions(im->source.server.conn);
+    json_t *known = json_object();
+
+    EACH_KEY(carried, name)
+        json_add(known, name, json_incref(json_object_get(im->source.settings, name)));
+    return json_pack("{s:o, s:o}", "settings", known, "options", json_string_nocheck(options != NULL ? options : ""));
+}
+
+static json_t *read_source_again(struct import *im, const char *options)
+{
+    db_auto plain = {.setup = im->setup, .purpose = "read the source's settings"};
+
+    db_attach(&plain, source_log_in_unpinned(im, options));
+    return read_settings(&plain);
+}
+
+/* The worker has computed generated columns and indexes with the loader's values, so those must not change. */
+void meanings_compare_again(struct import *im, const json_t *memory)
+{
+    json_t *known = json_object_get(memory, "settings");
+    json_auto_t *now = NULL;
+
+    if (known == NULL || db_failed(im->setup))
+        return;
+    now = read_source_again(im, member_text(memory, "options"));
+    EACH_PAIR(now, name, setting) {
+        const json_t *former = json_given(known, name);
+        const char *value = member_text(setting, "value");
+        const struct meaning *meaning = find_meaning(name);
+
+        if (former == NULL || is_of_login(setting) || json_equal(former, setting))
+            continue;
+        if (!member_is(former, "value", value) && meaning != NULL && meaning->for_loader && !is_of_login(former)) {
+            db_fail(im->setup,
+                    "the source's %s has changed from '%s' to '%s', and that can change computed values. Set it back "
+                    "there, or import again",
+                    name, member_text(former, "value"), value);
+            return;
+        }
+        if (!member_is(setting, "source", "database")) { /* the dump has those */
+            setup_say(im->setup, "    the database gets %s = '%s' as at the source", name, value);
+            postpone_setting(im, name, value);
+        }
+        json_add(known, name, json_incref(setting));
+    }
 }
 
 /* A value that this server refuses is reported at the handover, as a statement that was left out. Once the

@@ -211,6 +211,15 @@ void source_open_again(struct import *im)
     prepare_session(im);
 }
 
+PGconn *source_log_in_unpinned(struct import *im, const char *options)
+{
+    account_auto scope = {0};
+
+    if (!account_enter(im->setup, &scope))
+        return NULL;
+    return source_connect(buf_cstr(&im->follow.conninfo), "options", options[0] != '\0' ? options : " ");
+}
+
 /* A proxy that only passes connections on has its own process IDs too, but its backends end with their clients. */
 void source_refuse_pooler(struct import *im)
 {

@@ -189,13 +189,57 @@ static void copy_table(struct import *im, json_t *table)
         PQclear(load_try(im, buf_cstr(&analyze)));
 }
 
+/* Each row has a statement, and whether it runs before the COPY into $1 or after it. An inherited constraint can be
+ * dropped only at its origin, so the other heirs in which it was valid are validated again. */
+static const char unvalidated_sql[] =
+    "WITH RECURSIVE line (member, height) AS (SELECT $1::regclass::oid, 1"
+    "  UNION SELECT inhparent, height + 1 FROM pg_inherits JOIN line ON inhrelid = member),"
+    " bearer (id, kind, name, height) AS (SELECT c.oid, 'TABLE', conrelid::regclass::text, max(height)"
+    "  FROM pg_constraint c JOIN line ON conrelid = member WHERE conislocal AND conname IN ("
+    "   SELECT conname FROM pg_constraint WHERE conrelid = $1::regclass AND NOT convalidated) GROUP BY 1, 3"
+    "  UNION ALL SELECT c.oid, 'DOMAIN', contypid::regtype::text, 1 FROM pg_constraint c"
+    "  JOIN pg_type t ON t.oid = contypid WHERE pg_get_userbyid(typowner) = current_user)"
+    " SELECT statement, step < 0 FROM bearer JOIN pg_constraint c ON c.oid = id, LATERAL ("
+    "  SELECT -height, 0, format('ALTER %s %s DROP CONSTRAINT %I', kind, name, conname)"
+    "  UNION ALL SELECT height, 0,"
+    "   format('ALTER %s %s ADD CONSTRAINT %I %s', kind, name, conname, pg_get_constraintdef(id))"
+    "  UNION ALL SELECT height, 1, format('COMMENT ON CONSTRAINT %I ON %s %s IS %L', conname, nullif(kind, 'TABLE'),"
+    "   name, obj_description(id, 'pg_constraint'))"
+    "  UNION ALL SELECT height, 2, format('ALTER TABLE %s VALIDATE CONSTRAINT %I', heir.conrelid::regclass, c.conname)"
+    "   FROM pg_constraint heir WHERE heir.conname = c.conname AND heir.contype = c.contype AND heir.convalidated"
+    "   AND heir.coninhcount > 0) s (step, turn, statement)"
+    " WHERE contype IN ('c', 'n') AND NOT convalidated ORDER BY step, turn";
+
+static void run_around_copy(struct import *im, const PGresult *statements, bool is_before)
+{
+    for (int i = 0; i < PQntuples(statements); i++) {
+        if (result_flag(statements, i, 1) == is_before)
+            DB_RUN(&im->loader, PQgetvalue(statements, i, 0));
+    }
+}
+
+/* Old rows may violate a constraint that is NOT VALID, but COPY checks it. */
+static void copy_without_unvalidated(struct import *im, json_t *table)
+{
+    result_auto *statements = NULL;
+
+    DB_RUN(&im->loader, "SAVEPOINT formats");
+    DB_RUN(&im->loader, formats_sql);
+    statements = DB_ROWS(&im->loader, unvalidated_sql, member_text(table, "name"));
+    DB_RUN(&im->loader, "ROLLBACK TO formats");
+    DB_RUN(&im->loader, "RELEASE formats");
+    run_around_copy(im, statements, true);
+    copy_table(im, table);
+    run_around_copy(im, statements, false);
+}
+
 void tables_copy(struct import *im)
 {
     EACH_ITEM(im->follow.tables, table) {
         if (!member_flag(table, "copy") || db_failed(im->setup))
             continue;
         setup_say(im->setup, "    copying %s", member_text(table, "name"));
-        copy_table(im, table);
+        copy_without_unvalidated(im, table);
     }
 }
 

@@ -73,6 +73,64 @@ def test_what_replication_does_not_send_is_brought(node):
             query(node.dsn(dbname="shop"), "DELETE FROM t")
 
 
+DETAILS = """CREATE TABLE counted (id int GENERATED ALWAYS AS IDENTITY PRIMARY KEY, n int GENERATED ALWAYS AS IDENTITY);
+CREATE TABLE keyed (id int NOT NULL, n int CONSTRAINT one UNIQUE); CREATE UNIQUE INDEX key ON keyed (id);
+ALTER TABLE keyed REPLICA IDENTITY USING INDEX key, CLUSTER ON one; COMMENT ON CONSTRAINT one ON keyed IS 'once';
+CREATE TABLE split (id int NOT NULL, n int) PARTITION BY LIST (id); CREATE UNIQUE INDEX split_key ON split (id);
+CREATE TABLE split_1 PARTITION OF split FOR VALUES IN (1);
+ALTER TABLE split_1 REPLICA IDENTITY USING INDEX split_1_id_idx;
+CREATE TABLE redefined (id int PRIMARY KEY, n int); CREATE STATISTICS s ON id, n FROM redefined;
+COMMENT ON STATISTICS s IS 'both';
+CREATE DOMAIN amount AS int; CREATE TABLE rewritten (id int PRIMARY KEY, n int, m amount);
+INSERT INTO counted DEFAULT VALUES; INSERT INTO keyed VALUES (1, 1); INSERT INTO split VALUES (1, -5);
+INSERT INTO redefined VALUES (1, -5); INSERT INTO rewritten VALUES (1, -5, -5);
+ALTER TABLE redefined ADD CHECK (n > 0) NOT VALID; ALTER TABLE rewritten ADD CONSTRAINT plus CHECK (n > 0) NOT VALID;
+COMMENT ON CONSTRAINT plus ON rewritten IS 'new rows'; ALTER DOMAIN amount ADD CHECK (VALUE > 0) NOT VALID;
+CREATE TABLE old (id int PRIMARY KEY, n int) PARTITION BY LIST (id);
+CREATE TABLE old_1 PARTITION OF old FOR VALUES IN (1, 3);
+INSERT INTO old VALUES (1, -5), (3, -6); ALTER TABLE old ADD CHECK (n > 0) NOT VALID;
+CREATE TABLE old_2 PARTITION OF old FOR VALUES IN (2);
+CREATE TRIGGER same BEFORE UPDATE ON t FOR EACH ROW EXECUTE FUNCTION suppress_redundant_updates_trigger();
+COMMENT ON TRIGGER same ON t IS 'falls'; COMMENT ON COLUMN t.n IS 'falls'; CREATE POLICY falls ON t USING (true);
+CREATE RULE falls AS ON DELETE TO t DO INSTEAD NOTHING"""
+
+
+def test_the_details_of_a_definition_are_brought(node):
+    with source_of(node.cluster, SMALL + DETAILS) as source:
+        follow(node, source)
+        source.sql("SET ROLE shop", "DROP TABLE t; ALTER TABLE counted ALTER id DROP IDENTITY, ALTER n SET INCREMENT 2",
+                   "ALTER INDEX key SET (fillfactor = 80); ALTER INDEX one SET (fillfactor = 80)",
+                   "ALTER INDEX split_key RENAME TO split_id; ALTER TABLE redefined ALTER n SET DEFAULT 1",
+                   "ALTER TABLE rewritten ALTER id TYPE int USING id + 1")
+        source.sql(OURS.format("ALTER PUBLICATION %I DROP TABLE old_1") + "DELETE FROM old WHERE id = 3")
+        rehearse(node)
+        source.sql("UPDATE keyed SET n = 2; UPDATE split SET n = 2")
+        database(node, "import", "--finish")
+        assert contents(node, "--create") == contents(source, "--create")
+
+
+def test_a_function_does_not_fall_with_a_table_of_its_name(node):
+    with source_of(node.cluster, SMALL + """CREATE TABLE audit (id int PRIMARY KEY);
+            CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO audit VALUES (1); END';
+            CREATE TRIGGER audit AFTER INSERT ON t EXECUTE FUNCTION audit()""") as source:
+        follow(node, source)
+        source.sql("DROP FUNCTION audit CASCADE; DROP TABLE audit")
+        assert "cannot bring" in rehearse(node, code=1)["error"] and "cannot bring" in finish_error(node)
+
+
+def test_settings_that_change_meanwhile(node):
+    with source_of(node.cluster, SMALL) as source:
+        follow(node, source)
+        source.sql("ALTER SYSTEM SET lock_timeout = '7s'", "SELECT pg_reload_conf()",
+                   "ALTER DATABASE shop SET timezone = 'Asia/Tokyo'",
+                   "ALTER DATABASE shop SET statement_timeout = '1h'")
+        assert "TimeZone has changed" in rehearse(node, code=1)["error"] and "TimeZone" in finish_error(node)
+        source.sql("ALTER DATABASE shop RESET timezone")
+        uri = database(node, "import", "--finish")["uri"]
+        assert query(uri, "SELECT current_setting('lock_timeout'), current_setting('statement_timeout')",
+                     password=PASSWORD) == [("7s", "1h")]
+
+
 def test_a_doubt_about_all_tables(node):
     definitions = SMALL + "CREATE TYPE pair AS (a int, b int); CREATE TABLE p (id int PRIMARY KEY, v pair);"
     with source_of(node.cluster, "SELECT") as source:

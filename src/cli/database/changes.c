@@ -23,6 +23,7 @@ enum { LOCK_TRIES = 20 };
 
 #define TIMELINE_KEY "the timeline"
 #define SETTINGS_KEY "the settings"
+#define OPTIONS_KEY "the options of the login"
 
 /* A table's own row is also written by TRUNCATE and VACUUM FULL. That of its type shows a change of name. */
 static const char catalog_sql[] =
@@ -94,6 +95,7 @@ void changes_remember(struct import *im)
     json_replace(&im->follow.catalog, read_catalog(im));
     json_add(im->follow.catalog, TIMELINE_KEY, publisher_timeline(im));
     json_add(im->follow.catalog, SETTINGS_KEY, meanings_remember(im));
+    json_add(im->follow.catalog, OPTIONS_KEY, json_string_nocheck(PQoptions(im->source.server.conn)));
     statements = read_statements(im, options);
     json_replace(&im->follow.definitions, as_keys(statements));
 }
@@ -109,6 +111,18 @@ static void check_timeline(struct import *im)
         db_fail(im->setup, "the source has a new timeline, so it had a failover or a restore since the copy began");
         im->follow.is_void = true;
     }
+}
+
+/* 0.9.0 has not remembered them. */
+static void check_settings(struct import *im)
+{
+    json_t *known = json_object_get(im->follow.catalog, SETTINGS_KEY);
+    db_auto plain = {.setup = im->setup, .purpose = "read the source's settings"};
+
+    if (known == NULL || db_failed(im->setup))
+        return;
+    db_attach(&plain, source_log_in_unpinned(im, member_text(im->follow.catalog, OPTIONS_KEY)));
+    meanings_compare_again(im, &plain, known);
 }
 
 static bool is_type(const char *key)
@@ -167,7 +181,7 @@ void changes_find(struct import *im)
     const char *obstacle;
 
     check_timeline(im);
-    meanings_compare_again(im, json_object_get(f->catalog, SETTINGS_KEY));
+    check_settings(im);
     json_replace(&f->catalog_now, read_catalog(im));
     json_replace(&f->statements, read_statements(im, im->source.exclusions));
     if (db_failed(im->setup))

@@ -318,11 +318,11 @@ void meanings_read_source(struct import *im);
 void meanings_read_statement(struct import *im, const char *sql);
 /* Postpones a setting of the database for each difference from the source. For a file, prints what is assumed. */
 void meanings_compare(struct import *im);
-/* The source's settings that an import may carry over, and the options of SOURCE, for meanings_compare_again. */
+/* The source's settings that an import may carry over, for meanings_compare_again. */
 json_t *meanings_remember(struct import *im);
-/* For --finish: postpones those that have changed since, and notes them in `memory`. Refuses one that changes results.
- * An import that 0.9.0 has begun has no memory. */
-void meanings_compare_again(struct import *im, const json_t *memory);
+/* For --finish: postpones those that have changed since, and notes them in `known`. Refuses one that changes results.
+ * `source` is a session without our own settings. */
+void meanings_compare_again(struct import *im, struct db *source, json_t *known);
 /* Gives the loader's present and later sessions the database's values. */
 void meanings_apply(struct import *im);
 /* Opens the loader's session again, with those values in the place of our own. The programs inherit them from it. */

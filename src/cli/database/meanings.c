@@ -195,31 +195,18 @@ void meanings_compare(struct import *im)
 json_t *meanings_remember(struct import *im)
 {
     json_auto_t *carried = read_carried(im);
-    const char *options = PQoptions(im->source.server.conn);
     json_t *known = json_object();
 
     EACH_KEY(carried, name)
         json_add(known, name, json_incref(json_object_get(im->source.settings, name)));
-    return json_pack("{s:o, s:o}", "settings", known, "options", json_string_nocheck(options != NULL ? options : ""));
-}
-
-static json_t *read_source_again(struct import *im, const char *options)
-{
-    db_auto plain = {.setup = im->setup, .purpose = "read the source's settings"};
-
-    db_attach(&plain, source_log_in_unpinned(im, options));
-    return read_settings(&plain);
+    return known;
 }
 
 /* The worker has computed generated columns and indexes with the loader's values, so those must not change. */
-void meanings_compare_again(struct import *im, const json_t *memory)
+void meanings_compare_again(struct import *im, struct db *source, json_t *known)
 {
-    json_t *known = json_object_get(memory, "settings");
-    json_auto_t *now = NULL;
+    json_auto_t *now = read_settings(source);
 
-    if (known == NULL || db_failed(im->setup))
-        return;
-    now = read_source_again(im, member_text(memory, "options"));
     EACH_PAIR(now, name, setting) {
         const json_t *former = json_given(known, name);
         const char *value = member_text(setting, "value");

@@ -1,8 +1,14 @@
 """Connections in autocommit mode, and single statements."""
 
 import contextlib
+import ctypes
 
 import psycopg2
+
+
+def own_libpq():
+    """The libpq of psycopg2's connections. Its wheel brings one, whose structures differ from the system's."""
+    return ctypes.CDLL(psycopg2._psycopg.__file__)
 
 
 def connect(dsn, **more):

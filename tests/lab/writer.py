@@ -13,7 +13,7 @@ import psycopg2
 from lab import checkers
 from lab.checkers import FAIL, OK, UNKNOWN, Op
 from lab.processes import wait_for
-from lab.sql import connect
+from lab.sql import connect, own_libpq
 
 CREATE = "create table if not exists {table} (id bigint primary key, client text)"
 SERVER = "inet_server_port(), pg_is_in_recovery(), current_setting('pgquorum.epoch', true)"
@@ -34,7 +34,7 @@ def rest_after(outcome, refused):
 
 def send_cancel(connection):
     """Returns at once. psycopg2's own cancel() would stop all threads for as long as the server's host is silent."""
-    libpq = ctypes.CDLL("libpq.so.5")
+    libpq = own_libpq()
     libpq.PQgetCancel.restype = ctypes.c_void_p
     request = ctypes.c_void_p(libpq.PQgetCancel(ctypes.c_void_p(connection.pgconn_ptr)))
 

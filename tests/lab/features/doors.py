@@ -22,7 +22,7 @@ from lab.features.configuration import configure
 from lab.plain_postgres import PlainPostgres
 from lab.processes import wait_for
 from lab.shape import KEEPALIVES
-from lab.sql import connect, query
+from lab.sql import connect, own_libpq, query
 
 PGRES_COMMAND_OK = 1
 
@@ -120,7 +120,7 @@ class BufferedResult(Door):
     """A client of the extended protocol that takes the statement's result for the commit, as postgres.js 3.4.7 does."""
 
     def send(self) -> None:
-        libpq, connection = ctypes.CDLL("libpq.so.5"), ctypes.c_void_p(self.session.pgconn_ptr)
+        libpq, connection = own_libpq(), ctypes.c_void_p(self.session.pgconn_ptr)
         libpq.PQgetResult.restype = ctypes.c_void_p
         assert libpq.PQsendQueryParams(connection, self.insert.encode(), 0, None, None, None, None, 0)
         if libpq.PQresultStatus(ctypes.c_void_p(libpq.PQgetResult(connection))) != PGRES_COMMAND_OK:

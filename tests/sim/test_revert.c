@@ -5,6 +5,8 @@
 #include "sim_members.h"
 #include "sim_sites.h"
 
+#include "pgquorum/agent/policy/view.h"
+
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -481,6 +483,8 @@ static void test_empty_partner_is_no_refusal(void **state)
 
 static void emptied_after_rotation(void)
 {
+    static struct ha_view view;
+
     for (unsigned i = topology->side_nr; i < sim.nodes_nr; i++)
         sim_new_disk(&sim.nodes[i], true);
     rotate_other_side();
@@ -489,6 +493,8 @@ static void emptied_after_rotation(void)
     EACH_SIM_NODE(n)
         sim_power_on(n);
     override_the_wait();
+    agent_view(sim.nodes[0].agent, &view);
+    require(view.other_side.phase != OTHER_SIDE_REFUSED, "S107: an emptied host's refusal counts as silence");
     EXPECT(BOOT_MS + SOON_MS, sim_writable);
 }
 

@@ -5,6 +5,7 @@
 #include "sim_pg_private.h"
 #include "sim_run.h"
 
+#include "pgquorum/agent/policy/fitness.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/base/array.h"
 
@@ -91,6 +92,12 @@ static bool can_follow(const struct sim_node *n, const struct sim_node *primary)
     return n->up && is_standby(n, primary) && sim_wal_has(&n->sim->wals, primary->pg.data.wal, n->pg.data.wal);
 }
 
+/* The winner takes no WAL from an unfit survivor (S372), so that one needs a repair. */
+static bool is_fit_survivor(const struct sim_node *n, const struct sim_node *primary)
+{
+    return n->up && is_standby(n, primary) && member_unfitness(agent_self(n->agent)) == 0;
+}
+
 static void lose_primary_ahead(struct sim *s, struct sim_node *primary, struct sim_node *winner, uint64_t recovery_ms)
 {
     uint64_t backlog_ms;
@@ -104,6 +111,8 @@ static void lose_primary_ahead(struct sim *s, struct sim_node *primary, struct s
     sim_power_off(primary);
     if (!sim_until(s, recovery_ms + backlog_ms, sim_writable))
         sim_fail(s, "L60: no primary follows %s, beside survivors that are ahead", primary->name);
+    else if (!ANY_OF(s->nodes, s->nodes_nr, n, is_fit_survivor(n, sim_primary(s))))
+        (void)commits_resume(s, recovery_ms + REPAIR_MS, "the promotion beside unfit survivors");
     else if (!ANY_OF(s->nodes, s->nodes_nr, n, can_follow(n, sim_primary(s))))
         sim_fail(s, "L60: commits on %s wait for a rewind, since all survivors were ahead of it", winner->name);
     else

@@ -55,7 +55,7 @@ static void say_notes(const struct cli *cli, const json_t *slots)
                     member_is(slot, "type", "logical") ? "" : " It will be recreated.");
         if (member_flag(slot, "lost"))
             cli_say(cli, "%s is still declared, but pgquorum does not create a logical slot twice: see "
-                         "docs/runbooks/slot-gap.md#a-slot-is-not-declared.", name);
+                         "docs/runbooks/slot-gap.md#a-slot-is-not-permanent.", name);
         else if (gap != NULL && member_is(gap, "from", member_text(gap, "to")))
             cli_say(cli, "%s has a new generation since %s: %s.", name, member_text(slot, "since"), member_text(gap, "reason"));
         else if (gap != NULL)

@@ -19,7 +19,7 @@ def test_each_path_exists_and_is_listed_once():
 
 
 def test_each_property_exists():
-    described = re.findall(r"^\| (S\d+) \|", (ROOT / "docs/internals/properties.md").read_text(), re.M)
+    described = re.findall(r"^\| (S\d+) \|", (ROOT / "tests/properties.md").read_text(), re.M)
     assert PROPERTIES and PROPERTIES <= set(described)
 
 

@@ -1,4 +1,4 @@
-/* Makes a database copy from a pgBackRest repository (docs/internals/architecture.md, "Restored copies"). Blocking.
+/* Makes a database copy from a pgBackRest repository (README.md, "Restored copies"). Blocking.
  *
  *   copy_plan ──► copy_restore ──► copy_replay ──► copy_promote   a stopped primary on a new timeline
  *                                       └────────► copy_release   nothing

@@ -1,4 +1,4 @@
-/* Partial copies, which have only some of a backup's databases (docs/internals/architecture.md, "Restored copies").
+/* Partial copies, which have only some of a backup's databases (README.md, "Restored copies").
  *
  * pgBackRest restores the files of the other databases as holes. Replay can pass over those, because the WAL has an
  * image of each page before its first change. A database that is created by copying another one's files is sound only

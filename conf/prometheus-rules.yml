@@ -129,7 +129,7 @@ groups:
     expr: time() - (max by (scope) (pgquorum_backup_last_proof_timestamp_seconds) > 0) > 14 * 86400
     labels: {severity: warning}
     annotations:
-      summary: "No backup of {{ $labels.scope }} has been proven for {{ $value | humanizeDuration }}"
+      summary: "No backup of {{ $labels.scope }} has passed a restore test for {{ $value | humanizeDuration }}"
       runbook: docs/runbooks/backups.md
   - alert: PgquorumRepositoryFailing
     expr: pgquorum_backup_repository_failing == 1

@@ -79,7 +79,7 @@ podSecurityContext:
   runAsGroup: 999
   fsGroup: 999
 
-# Also in the sidecar for backups: a shared repository, or the certificate authority of an S3 server.
+# Also in the sidecar for backups: a shared repository, or the CA of an S3 server.
 extraVolumes: []
 extraVolumeMounts: []
 

@@ -139,7 +139,7 @@ static void check_raft_secrets(struct loading *l)
     }
     if (raft->certfile != NULL && raft->cafile == NULL) {
         config_problem(l, "raft.cafile",
-                       "is missing; expected the file of the certificate authority that signed the "
+                       "is missing; expected the file of the CA that signed the "
                        "nodes' certificates, together with raft.certfile and raft.keyfile");
     }
     if (raft->certfile == NULL && (raft->cafile != NULL || raft->keyfile != NULL)) {
@@ -227,8 +227,8 @@ static void check_restapi(struct loading *l)
         config_remark(l, "restapi.verify_client", "has no effect without restapi.certfile");
     } else if (api->verify_client != 0 && api->cafile == NULL) {
         config_problem(l, "restapi.verify_client",
-                       "needs restapi.cafile; expected the file of the certificate "
-                       "authority that signed the clients' certificates");
+                       "needs restapi.cafile; expected the file of the CA "
+                       "that signed the clients' certificates");
     }
     if (api->certfile == NULL && api->keyfile != NULL)
         config_remark(l, "restapi.keyfile", "has no effect without restapi.certfile");

@@ -17,8 +17,8 @@ const char *names_flaw(const char *member, const char *data_dir, const char *raf
                "or any of " DATA_DIR_SPECIAL;
     }
     if (strpbrk(raft_dir, "\",") != NULL || strlen(raft_dir) > RAFT_DIR_MAX) {
-        return "proofs and restores fail if the Raft directory (--raft-data-dir, by default named after the scope and "
-               "the member) has over 80 bytes, a comma or a double quote";
+        return "restores and restore tests fail if the Raft directory (--raft-data-dir, by default named after the "
+               "scope and the member) has over 80 bytes, a comma or a double quote";
     }
     return NULL;
 }

@@ -244,7 +244,7 @@ static void begin_claim(struct session *session)
 
     session->description = join_offer_to(session->server->offer, session->witness, &session->request);
     if (session->description == NULL) {
-        refuse(session, false, "this member does not have the settings or the authority's key for that role");
+        refuse(session, false, "this member does not have the settings or the CA's key for that role");
         return;
     }
     session->phase = SESSION_CLAIMING;

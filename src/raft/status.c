@@ -53,7 +53,7 @@ static const char *const roles[] = {
 static const struct {
     const char *name, *text;
 } conditions[] = {
-    [SLOT_FOREIGN] = {"not_declared", "not declared: it does not survive a failover"},
+    [SLOT_FOREIGN] = {"not_declared", "not permanent: it does not survive a failover"},
     [SLOT_READY] = {"ready", "ready"},
     [SLOT_ABSENT] = {"absent", "not there yet"},
     [SLOT_TURN] = {"waits_for_restart", "waits for a restart of PostgreSQL on this member"},
@@ -68,13 +68,13 @@ static const struct {
     [SLOT_IDLE] = {"idle", "PostgreSQL finishes the copy when the consumer confirms something; otherwise this member restarts to copy it"},
     [SLOT_BEHIND] = {"behind", "the consumer may have read changes that this member lacks; ready when it has caught up"},
     [SLOT_MAKING] = {"being_made", "being created: PostgreSQL waits for open transactions on the primary to end"},
-    [SLOT_MISMATCH] = {"mismatch", "its type, database or plugin differs from the declaration: correct `slots`, or "
+    [SLOT_MISMATCH] = {"mismatch", "its type, database or plugin differs from its entry in `slots`: correct that, or "
                                    "drop it if its WAL is not needed"},
-    [SLOT_CLASH] = {"name_in_use", "a member's own slot has this name: declare it under another one"},
+    [SLOT_CLASH] = {"name_in_use", "a member's own slot has this name: give yours another one"},
     [SLOT_LAGGING] = {"lagging", "lags behind the consumer, which would get confirmed changes again after a failover; see "
                                  "this member's replay lag and PostgreSQL log"},
     [SLOT_GIVEN_UP] = {"given_up", "retains no WAL until its member streams or takes a base backup"},
-    [SLOT_NEW] = {"new", "not protected yet: the primary declares it when it has lasted 10 seconds"},
+    [SLOT_NEW] = {"new", "not protected yet: the primary makes it permanent when it has lasted 10 seconds"},
     [SLOT_DEFERRED] = {"restart_deferred", "waits for a restart of this member, which happens at most once in ten minutes"},
     [SLOT_NO_SPARE] = {"needs_restart", "needs a restart of this member, which would now leave commits on one disk: "
                                         "use `pgquorum restart` when that suits you"},

@@ -20,4 +20,4 @@ tests:
     alertname: PgquorumBackupUnproven
     exp_alerts:
     - exp_labels: {scope: c, severity: warning}
-      exp_annotations: {summary: No backup of c has been proven for 14d 1h 0m 0s, runbook: docs/runbooks/backups.md}
+      exp_annotations: {summary: No backup of c has passed a restore test for 14d 1h 0m 0s, runbook: docs/runbooks/backups.md}

@@ -43,7 +43,7 @@ def test_backup_and_proof(cluster):
             cluster.wait_applied()
             wait_listed(cluster, "type", ["full"])
             assert kinds(cluster) == [("full", knows_blocks())]
-            assert re.search(r"\| full \|.*Restorable from.*Last proven at", backup(cluster, "list").stdout, re.S)
+            assert re.search(r"\| full \|.*Restorable from.*last passed at", backup(cluster, "list").stdout, re.S)
             assert cluster.cli("doctor").returncode == 0
 
         with step("the proof finds a page that was damaged before the backup"):
@@ -57,7 +57,7 @@ def test_backup_and_proof(cluster):
                     file.write(b"damage")
             backup(cluster, "now")
             assert "checksum verification failed" in failed_proof(cluster)
-            assert "The last proof has FAILED" in (listed := backup(cluster, "list").stdout), listed
+            assert "The last restore test has FAILED" in (listed := backup(cluster, "list").stdout), listed
             seen_everywhere(primary, "backup_proof_failed", "wrong")
             primary.sql("drop table t")
             cluster.wait_caught_up()

@@ -362,7 +362,7 @@ static void a_pool_that_lives_on_needs_a_cause(void **state)
     GOES_ON(300, .writes = true, .pool = "shop", REFUSED("shop", "28P01"));
     expect_none(t, FAILING);
     GOES_ON(125, .writes = true, .pool = "shop", REFUSED("shop", "28000"));
-    expect(t, FAILING, "n3", FINDING_RISK, "no access rule");
+    expect(t, FAILING, "n3", FINDING_RISK, "pg_hba.conf does not admit");
     GOES_ON(75, .writes = true, .pool = "shop");
     server.shop_version++;
     GOES_ON(125, .writes = true, .pool = "shop", REFUSED("shop", "28P01"));

@@ -1409,13 +1409,13 @@ static void slots_table(void **state)
     assert_int_equal(run(f, "", "slots check cdc --generation 8"), 1);
     assert_non_null(strstr(f->err, "of generation 9, not 8"));
     assert_int_equal(run(f, "", "slots check other"), 1);
-    assert_non_null(strstr(f->err, "not among the declared slots"));
+    assert_non_null(strstr(f->err, "not among the permanent slots"));
     assert_int_equal(run(f, "", "slots check cdc --lsn 7"), 2);
     assert_int_equal(run(f, "", "slots check"), 2);
     assert_int_equal(run(f, "", "slots wait --timeout 0"), 1);
     assert_non_null(strstr(f->err, "cdc on n2: not there yet"));
     assert_int_equal(run(f, "", "slots wait other --timeout 0"), 1);
-    assert_non_null(strstr(f->err, "not among the declared slots"));
+    assert_non_null(strstr(f->err, "not among the permanent slots"));
 }
 
 static void slots_ready(void **state)

@@ -406,7 +406,7 @@ static void test_no_clean_member_names_the_proven_backup(void **state)
     t->s[2].damage.state = DAMAGE_SUSPECTED;
     expect_none(t, "no_clean_member");
     t->s[2].damage.state = DAMAGE_RETURNED;
-    expect(t, "no_clean_member", "", FINDING_WRONG, "no backup is proven");
+    expect(t, "no_clean_member", "", FINDING_WRONG, "no backup is tested");
     t->state.procedures.nr = 1;
     t->state.procedures.list[0] = (struct state_procedure){.kind = PROCEDURE_BACKUP_VERIFY,
                                                            .state = PROCEDURE_SUCCEEDED,

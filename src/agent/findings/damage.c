@@ -37,7 +37,7 @@ static void name_backup(struct judgement *j, const struct judge_input *in)
     json_auto_t *data = proof != NULL ? json_from_text(proof->data) : NULL;
     const char *label = proof_result_of(proof_data_of(data).result).backup;
 
-    FINDING_ADD(j, no_clean_member, NULL, label[0] != '\0' ? "the newest proven backup is " : "no backup is proven",
+    FINDING_ADD(j, no_clean_member, NULL, label[0] != '\0' ? "the newest tested backup is " : "no backup is tested",
                 label);
 }
 

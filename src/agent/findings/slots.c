@@ -150,7 +150,7 @@ void judge_lost_slots(struct judgement *j, const struct judge_input *in, const s
     char reason[REASON_LEN];
 
     (void)in;
-    snprintf(reason, sizeof(reason), "it was not declared when %s became the primary", m->shown.name);
+    snprintf(reason, sizeof(reason), "it was not permanent when %s became the primary", m->shown.name);
     EACH_KEY(lost, name) {
         finding_about(FINDING_ADD(j, slot_lost, NULL, name, reason), "%s", name);
     }

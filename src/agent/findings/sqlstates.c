@@ -22,7 +22,7 @@ static const struct row {
     {"25006", ERROR_WRITE, "the database is read-only"},
     {"25", ERROR_ROUTINE, "a transaction has failed or timed out before"},
     {"28P01", ERROR_LOGIN, "the password is wrong or has expired"},
-    {"28", ERROR_LOGIN, "no access rule admits the client, or its role may not log in"},
+    {"28", ERROR_LOGIN, "pg_hba.conf does not admit the client, or its role may not log in"},
     {"3D000", ERROR_STATEMENT, "the database does not exist"},
     {"3F000", ERROR_STATEMENT, "a schema does not exist"},
     {"40", ERROR_ROUTINE, "transactions have conflicted"},

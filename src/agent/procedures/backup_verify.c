@@ -170,7 +170,7 @@ static void end_without_room(struct procedure_call *c)
 
     if (c->proof.verified[0] != '\0')
         procedure_say(c, "The files of the backup %s and its WAL have the right checksums", c->proof.verified);
-    procedure_say(c, "Not proven: %s", backup_room_text(c->proof.needed, text));
+    procedure_say(c, "Not tested: %s", backup_room_text(c->proof.needed, text));
     procedure_end(c, PROCEDURE_FAILED, "");
 }
 
@@ -221,7 +221,7 @@ static void say_result(struct procedure_call *c, struct proof_result result)
     if (result.cross_checked) {
         procedure_say(c, "Another member was asked too, and has no page that the copy lacks");
     } else if (result.compared) {
-        procedure_say(c, "%s, so the proof cannot tell whether %s had lost pages before the backup",
+        procedure_say(c, "%s, so the restore test cannot tell whether %s had lost pages before the backup",
                       c->view->members_nr > 1 ? "No other member could be asked" : "There is no other member to ask",
                       c->turn.name);
     }
@@ -262,7 +262,7 @@ static void prove(struct procedure_call *c)
         procedure_say(c, "Canceled: member %s cannot read the repository: " TEXT_CONCEALED, m->name);
         procedure_end(c, PROCEDURE_CANCELED, m->name);
     } else if (r.error != NULL) {
-        procedure_job_failed(c, m, "the proof");
+        procedure_job_failed(c, m, "the restore test");
     } else if (lack.no_room && c->proof.files_only) {
         c->proof.verified = lack.verified;
         end_without_room(c);

@@ -133,7 +133,7 @@ const char *rotate_refusal(const struct state *s, json_t *arguments)
         bool finish = part == PART_AUTHORITY && strcmp(id, ROTATION_FINISH) == 0;
 
         if (finish && !offered)
-            return "no new authority is waiting to be used; `pgquorum rotate authority` makes one";
+            return "no new CA is waiting to be used; `pgquorum rotate authority` makes one";
         if (value != NULL && !finish && !json_is_true(value) &&
             (strlen(id) != SECRET_ID_LEN - 1 || strspn(id, "0123456789abcdef") != strlen(id)))
             return "expected the IDs of new secrets; run `pgquorum rotate` on a member";
@@ -304,10 +304,10 @@ static bool backups_switched(struct procedure_call *c, const char *id)
         bool needs = !is_witness(c, m) || (s.type == REPOSITORY_MEMBER && strcmp(s.place, m->name) == 0);
 
         if (needs && !member_status_has_secret(m->status, id))
-            return procedure_wait(c, m, "it has not received the new authority of backups");
+            return procedure_wait(c, m, "it has not received the new CA of the backups");
     }
     c->step->config = json_pack("{s:{s:s}}", "backup", "authority", id);
-    return procedure_wait(c, NULL, "it has not stored the new authority of backups");
+    return procedure_wait(c, NULL, "it has not stored the new CA of the backups");
 }
 
 /* Records which procedure made each secret, and ends. An authority that was offered earlier keeps the ID of that
@@ -383,7 +383,7 @@ void rotate_next(struct procedure_call *c)
         procedure_say(c, "Revoking all join tokens");
         procedure_go(c, ROTATE_REVOKE, "");
     } else if (backups[0] != '\0' && c->waited_ms < BACKUP_SERVER_MS) {
-        procedure_wait(c, NULL, "its members load the new authority of backups");
+        procedure_wait(c, NULL, "its members load the new CA of the backups");
     } else {
         succeed(c);
     }

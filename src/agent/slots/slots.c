@@ -362,7 +362,7 @@ void agent_say_generations(struct agent *a)
         lsn_text(slot->lsn, to);
         if (slot->previous == 0)
             log_info(a->cfg.log, "replication slot %s: generation %" PRIu64 " begins at %s%s", slot->name,
-                     slot->generation, to, slot->declaration.automatic ? "; it is declared automatically" : "");
+                     slot->generation, to, slot->declaration.automatic ? "; it was made permanent automatically" : "");
         else if (slot->lost_lsn == slot->lsn)
             log_warning(a->cfg.log,
                         "replication slot %s has a new generation at %s (%" PRIu64 " after %" PRIu64 "): %s",
@@ -797,7 +797,7 @@ static void say_undeclared(struct agent *a)
     log_warning(a->cfg.log,
                 "replication slot %s has no consumer and keeps WAL until the disk is full. If it is not needed any "
                 "more: SELECT pg_catalog.pg_drop_replication_slot(s) FROM pg_catalog.unnest('{%s}'::pg_catalog.text[]) "
-                "s; else declare it in `slots`, or name it in `ignore_slots`",
+                "s; else list it in `slots`, or name it in `ignore_slots`",
                 names, names);
 }
 
@@ -823,7 +823,7 @@ static void watch_undeclared(struct agent *a)
         text_replace(&a->status.lost_slots, undeclared_lost_text(w));
     for (unsigned i = w->lost_nr - lost_nr; i < w->lost_nr; i++) {
         log_warning(a->cfg.log,
-                    "replication slot %s was not declared, and this primary does not have it: its consumer misses "
+                    "replication slot %s was not permanent, and this primary does not have it: its consumer misses "
                     "changes, and must be resynchronized",
                     w->lost[i].name);
     }

@@ -46,7 +46,7 @@ static const char *earlier_end(const struct slots_view *v, const char *name)
 {
     if (was_on_former_primary(v, name) || member_flag(v->lost_undeclared, name))
         return not_ready;
-    return v->inherited ? "its declaration came with the data, and the slot did not" : NULL;
+    return v->inherited ? "its entry in `slots` came with the data, and the slot did not" : NULL;
 }
 
 /* ---- a name with a record ---- */

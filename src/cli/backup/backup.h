@@ -14,7 +14,7 @@
     {0, "s3-endpoint", "HOST[:PORT]", "The server of an s3:// repository"}, \
     {0, "s3-region", "REGION", "Its region; default us-east-1"}, \
     {0, "s3-uri-style", "STYLE", "path (default) or host"}, \
-    {0, "s3-ca-file", "FILE", "The certificate authority of that server, on every host"}, \
+    {0, "s3-ca-file", "FILE", "The CA of that server, on every host"}, \
     {0, "s3-key-file", "FILE", "Read the access key ID from FILE, instead of PGQUORUM_S3_KEY or a prompt"}, \
     {0, "s3-secret-file", "FILE", "Read the secret key from FILE, instead of PGQUORUM_S3_SECRET or a prompt"}, \
     {0, "passphrase-file", "FILE", "Read the passphrase from FILE, instead of PGQUORUM_BACKUP_PASSPHRASE"}

@@ -83,7 +83,7 @@ static void print_list(const struct cli *cli, const json_t *list)
         cli_say(cli, "These are the newest of %u backups.", (unsigned)member_count(list, "count"));
     if (json_given(list, "restorable_from") != NULL) {
         cli_say(cli, "%s from %s to about %s.",
-                json_given(list, "proof_failed") != NULL ? "The last proof has FAILED. The backups reach"
+                json_given(list, "proof_failed") != NULL ? "The last restore test has FAILED. The backups reach"
                 : worth(list) == LIST_CHECKED            ? "Restorable"
                                                          : "The primary has not checked the files. The backups reach",
                 member_text(list, "restorable_from"), member_text(list, "restorable_to"));
@@ -106,12 +106,12 @@ static void print_list(const struct cli *cli, const json_t *list)
                 (unsigned)member_count(list, "former"));
     }
     if (json_given(list, "last_proof") != NULL) {
-        cli_say(cli, "Last proven at %s, by a test restore that took %.0f s.", member_text(list, "last_proof"),
+        cli_say(cli, "A restore test last passed at %s, and took %.0f s.", member_text(list, "last_proof"),
                 json_number_value(json_object_get(proof, "seconds")));
         if (!member_flag(proof, "cross_checked"))
-            cli_say(cli, "That proof has asked no second member whether the backup lacks pages.");
+            cli_say(cli, "That test has asked no second member whether the backup lacks pages.");
     } else {
-        cli_say(cli, "No backup has been proven yet; see `pgquorum backup verify`.");
+        cli_say(cli, "No restore test has passed yet; see `pgquorum backup verify`.");
     }
 }
 

@@ -128,7 +128,7 @@ static void warn_of_slots(const struct cli *cli, const struct cluster *c, bool w
         if (!member_flag(slot, "at_risk"))
             continue;
         cli_warn(cli,
-                 "a change of the primary loses the replication slot %s, which is not declared. `pgquorum doctor` "
+                 "a change of the primary loses the replication slot %s, which is not permanent. `pgquorum doctor` "
                  "shows the command that keeps it.",
                  name);
     }

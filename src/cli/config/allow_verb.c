@@ -69,7 +69,7 @@ static int change(const struct cli *cli, const struct cluster *c, json_t *config
     }
     /* A tool may go on asking about a network that it added before the owner moved the rules. */
     if (elsewhere && (json_array_size(changed) > 0 || !cli_flag(cli, "dry-run"))) {
-        return cli_error(cli, "the access rules do not come from the cluster's postgresql.pg_hba alone. Edit them "
+        return cli_error(cli, "pg_hba.conf does not come from the cluster's postgresql.pg_hba alone. Edit its rules "
                               "where they are: in pg_hba_primary, or in each host's configuration or pg_hba.conf");
     }
     EACH_ITEM(rules, rule) {

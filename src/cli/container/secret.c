@@ -148,7 +148,7 @@ int container_new_secret(struct container *c)
         return rv;
     cli_say(cli, "%s takes the new secret at its next start. Do the same for the other members, then start them all.",
             member_text(former, "name"));
-    cli_say(cli, "The API password and the certificate authority change. The passwords of your own roles do not.");
+    cli_say(cli, "The API password and the CA change. The passwords of your own roles do not.");
     return 0;
 }
 

@@ -123,7 +123,7 @@ int certificate_prepare_clients(const struct cli *cli, const struct cluster *c, 
     json_add_text(cli->result, "both_ca_file", authority ? both : NULL);
     say_next(err, list);
     if (authority)
-        fprintf(err, "  Give them this file, which has both the present and the next authority:\n    %s\n", both);
+        fprintf(err, "  Give them this file, which has both the present and the next CA:\n    %s\n", both);
     if (names) {
         fputs("  With sslmode=verify-full they need a name that both certificates have. If there is none, let them "
               "use\n  sslmode=verify-ca until the change is done, and then the name that `pgquorum dsn -f uri` "

@@ -53,7 +53,7 @@ static int choose_parts(struct cli *cli, bool ret[ROTATION_PARTS])
     }
     if (cli_flag(cli, "finish") &&
         (cli->args.texts_nr > ret[PART_AUTHORITY] || cli_flag(cli, "postgres") || cli_flag(cli, "done-by-hand")))
-        return cli_usage_error(cli, "--finish only completes the change of the authority.");
+        return cli_usage_error(cli, "--finish only completes the change of the CA.");
     for (unsigned part = 0; part < ROTATION_PARTS && cli->args.texts_nr == 0; part++)
         ret[part] = part == PART_AUTHORITY || !cli_flag(cli, "finish");
     ret[PART_POSTGRES] = cli_flag(cli, "postgres");
@@ -179,15 +179,15 @@ static int confirm(const struct cli *cli, const struct cluster *c, const bool pa
     /* We always warn, because we cannot see a standby cluster that uses no slot or is disconnected. */
     if (parts[PART_DATABASE] || parts[PART_AUTHORITY]) {
         cli_say(cli, "Warning: this cuts off any standby cluster that follows this one, until you give it the new "
-                     "roles and authority; see docs/layouts/standby-cluster.md#after-a-rotation");
+                     "roles and CA; see docs/layouts/standby-cluster.md#after-a-rotation");
     }
     if (parts[PART_AUTHORITY] && cli_flag(cli, "finish")) {
         cli_say(cli,
-                "Warning: clients that verify the server by the old authority are locked out, unless they have "
+                "Warning: clients that verify the server by the old CA are locked out, unless they have "
                 "today's %s.",
                 managed_clients_file(cli->config, (char[PATH_MAX]){0}));
     } else if (parts[PART_AUTHORITY] && cli_flag(cli, "now")) {
-        cli_say(cli, "Warning: --now locks out clients that verify the server by the old authority, until you give "
+        cli_say(cli, "Warning: --now locks out clients that verify the server by the old CA, until you give "
                      "them the new one.");
     }
     if (cli_flag(cli, "force"))
@@ -212,7 +212,7 @@ static void conclude(const struct cli *cli, const struct cluster *c, const json_
 
         if (part == PART_AUTHORITY && json_given(arguments, "trust_only") != NULL) {
             cli_say(cli,
-                    "Not rotated yet: authority. The members trust a new one, but still use the old one. Give "
+                    "Not rotated yet: authority. The members trust a new CA, but still use the old one. Give "
                     "clients that verify the server %s, which has both, then run `pgquorum rotate --finish`.",
                     clients_file);
         } else if (member_text(arguments, rotation_parts[part])[0] != '\0') {
@@ -225,7 +225,7 @@ static void conclude(const struct cli *cli, const struct cluster *c, const json_
         }
     }
     if (has_backups(c, &backup) && !cli_flag(cli, "finish")) {
-        cli_say(cli, "%s: the authority of backups",
+        cli_say(cli, "%s: the CA of the backups",
                 member_is(arguments, "backups", backup.authority) ? "Rotated" : "Not rotated");
     }
     if (member_text(arguments, "authority")[0] != '\0' && json_given(arguments, "trust_only") == NULL)
@@ -261,7 +261,7 @@ int rotate_verb(struct cli *cli)
     } else if (cli->config->postgresql.data_dir == NULL && (parts[PART_DATABASE] || parts[PART_AUTHORITY])) {
         rv = cli_error(cli, "a witness may not know the database's secrets; run this command on a database host");
     } else if (parts[PART_AUTHORITY] && clock_unset(cli_wall_us(cli)) && !wants_lasting(&c)) {
-        rv = cli_error(cli, "nothing was changed: this host's clock is not set, and would date the new authority");
+        rv = cli_error(cli, "nothing was changed: this host's clock is not set, and would date the new CA");
     } else if (!cli_flag(cli, "done-by-hand")) {
         rv = check_ownership(cli, parts);
     }

@@ -248,7 +248,7 @@ static void open_loader(struct import *im)
     db_attach(&im->loader, db_connect(im->setup, login));
     if (PQstatus(im->loader.conn) != CONNECTION_OK) {
         db_fail(im->setup,
-                "%sThe import logs in with a temporary role. If an access rule is missing, admit this host "
+                "%sThe import logs in with a temporary role. If pg_hba.conf lacks a rule, admit this host "
                 "with `sudo pgquorum allow ADDRESS`",
                 PQerrorMessage(im->loader.conn));
     }

@@ -59,14 +59,14 @@ void bucket_ca_write(struct joiner *joiner)
     if (lstat(path, &st) != 0) {
         obstacle = errno == ENOENT ? store(setup, path, member_text(joiner->bucket_ca, "pem")) : strerror(errno);
         if (obstacle == NULL)
-            setup_say(setup, "Wrote %s, the certificate authority of the backups' bucket.", path);
+            setup_say(setup, "Wrote %s, the CA of the backups' bucket.", path);
     }
     if (obstacle == NULL && !account_can(setup, "-r", path))
         obstacle = "PostgreSQL's user cannot read it here";
     if (obstacle != NULL) {
         setup_warn(setup,
-                   "this host cannot archive or restore without %s, the certificate authority of the backups' "
-                   "bucket: %s. Copy it from a member, and let the user %s read it",
+                   "this host cannot archive or restore without %s, the CA of the backups' bucket: %s. "
+                   "Copy it from a member, and let the user %s read it",
                    path, obstacle, setup->user);
     }
 }

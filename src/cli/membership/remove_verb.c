@@ -18,8 +18,8 @@ void removal_warn(const struct cli *cli, const struct cluster *c, const char *na
     fprintf(cli->io.err, "Warning: removing %s does not withdraw its secrets. It keeps the Raft secret and the API "
                          "password%s\n", name,
             witness ? ", which can change every setting and run programs on all hosts."
-                    : ", the PostgreSQL passwords and, if `init` created the cluster, the key of the certificate "
-                      "authority. It can go on streaming, log in as a superuser and change every setting.");
+                    : ", the PostgreSQL passwords and, if `init` created the cluster, the key of the CA. "
+                      "It can go on streaming, log in as a superuser and change every setting.");
     fprintf(cli->io.err, "Once it is removed, stop pgquorum%s there, and erase its disks before it leaves your "
                          "control. Run `pgquorum rotate` on a member to replace the secrets; see \"After removing a "
                          "member\" in the manual's secure/leaked-secrets.md.\n",

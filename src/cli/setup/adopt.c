@@ -241,7 +241,7 @@ static void keep_consumers(struct adoption *a)
     const char *slots = member_text(a->facts, "slots");
 
     if (slots[0] != '\0') {
-        setup_warn(a->s, "these replication slots are kept, but survive a failover only once you declare them: %s",
+        setup_warn(a->s, "these replication slots are kept, but survive a failover only once they are permanent: %s",
                    slots);
     } else if (setting(a, "max_slot_wal_keep_size", NULL) == NULL) {
         sizing_bound_slots(a->s, section_at(a->dynamic, "parameters"));

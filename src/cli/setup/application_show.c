@@ -114,7 +114,7 @@ void application_show(struct setup *s, const char *name)
 
     show_routes(s, name, NULL, false);
     if (config->postgresql.replication.sslrootcert != NULL && cluster_issued_api_certificate(config))
-        setup_say(s, "    authority   %s", managed_clients_file(config, (char[PATH_MAX]){0}));
+        setup_say(s, "    CA file     %s", managed_clients_file(config, (char[PATH_MAX]){0}));
 }
 
 void application_show_role(struct setup *s, const char *name, const char *role, bool reads)

@@ -306,7 +306,7 @@ json_t *defaults_description(struct setup *s, const char *replicator)
                                     certificate_authority(defaults_scope(s), NULL, VALIDITY_LASTING));
 
     if (description == NULL) {
-        (void)setup_fail(s, SETUP_FAILED, "cannot generate passwords and a certificate authority");
+        (void)setup_fail(s, SETUP_FAILED, "cannot generate passwords and a CA");
         return NULL;
     }
     json_object_set_new(section_at(config, "restapi"), "listen_loopback", json_true());

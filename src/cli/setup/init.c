@@ -150,7 +150,7 @@ static void show_connection(struct setup *s)
     setup_say(s, "    dashboard   %s/dashboard", api);
     setup_say(s, "                Every member serves it at its own address. If this host is lost, use another.");
     if (api_ca != NULL)
-        setup_say(s, "                Its certificate authority is %s.", api_ca);
+        setup_say(s, "                Its CA is %s.", api_ca);
 }
 
 static void show_join_command(struct setup *s, unsigned missing)

@@ -81,14 +81,14 @@ static void add_rules_and_settings(const struct rebuild *r, json_t *list)
     if (r->admits_subnet)
         snprintf(subnet, sizeof(subnet), " This host's network %s has been added.", r->s->subnet);
     commands = add(list, "rules",
-                   json_sprintf("The access rules are %s. A network that you shut out later is ADMITTED AGAIN, and one "
-                                "that you admitted later is missing.%s",
+                   json_sprintf("The rules of pg_hba.conf are %s. A network that you shut out later is ADMITTED "
+                                "AGAIN, and one that you admitted later is missing.%s",
                                 age, subnet));
     run(commands, "allow");
     run(commands, "allow --remove NETWORK");
     run(commands, "allow NETWORK");
 
-    commands = add(list, "settings", json_sprintf("Settings and declared slots are %s. Repeat later changes.", age));
+    commands = add(list, "settings", json_sprintf("Settings and permanent slots are %s. Repeat later changes.", age));
     run(commands, "show-config");
     run(commands, "edit-config");
 }
@@ -107,7 +107,7 @@ static void add_trust(const struct rebuild *r, json_t *list)
         return;
     }
     commands = add(list, "trust",
-                   json_string("The certificate authority is new, so clients that verify the server refuse it until "
+                   json_string("The CA is new, so clients that verify the server refuse it until "
                                "they have this file. Your roles keep their passwords; that of the API is new."));
     buf_printf(&command, "sudo cat");
     buf_shell_word(&command, managed_clients_file(r->s->cli->config, path));
@@ -307,7 +307,7 @@ bool not_back_is_trial(struct setup *s)
 static void show_trial(const struct setup *s, const json_t *list)
 {
     setup_say(s, "\nThis is a copy. It takes no backups, and runs no background jobs, subscriptions or hooks.");
-    setup_say(s, "%s passwords and access rules STILL WORK here: docs/restore/staging.md",
+    setup_say(s, "%s passwords and pg_hba.conf STILL WORK here: docs/restore/staging.md",
               has_subject(list, DETACHED_SUBJECT) ? "Foreign servers are off, but the original's"
                                                   : "The original's foreign tables,");
     setup_say(s, "If it is to replace the original, first read docs/restore/cluster.md#what-is-not-back.");

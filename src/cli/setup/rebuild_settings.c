@@ -94,7 +94,7 @@ static json_t *read_restored_rules(struct setup *s)
 
     if (rules != NULL)
         return rules;
-    setup_warn(s, "%s. The cluster gets the default access rules; add yours to postgresql.pg_hba", errmsg);
+    setup_warn(s, "%s. The cluster gets the default pg_hba.conf; add your rules to postgresql.pg_hba", errmsg);
     return json_array();
 }
 

@@ -107,7 +107,7 @@ static void say_settings(const struct cli *cli, const struct cluster *c, const s
     bool may_prepare = connection_is_for_libpq(how) || how->driver == FOR_ASYNCPG || how->driver == FOR_ANY;
 
     if (how->verifies)
-        say_note(cli, "Copy the cluster's authorities to the client as ca.crt; see "
+        say_note(cli, "Copy the cluster's CA file to the client as ca.crt; see "
                       "docs/secure/certificates.md#verify-the-server");
     if (how->verifies && (how->driver == FOR_NODE || how->driver == FOR_POSTGRES_JS))
         say_note(cli, "Start Node.js with NODE_EXTRA_CA_CERTS=ca.crt.");

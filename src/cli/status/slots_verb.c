@@ -54,7 +54,7 @@ static void say_notes(const struct cli *cli, const json_t *slots)
             cli_say(cli, "%s is lost: PostgreSQL has removed WAL that it needs.%s", name,
                     member_is(slot, "type", "logical") ? "" : " It will be recreated.");
         if (member_flag(slot, "lost"))
-            cli_say(cli, "%s is still declared, but pgquorum does not create a logical slot twice: see "
+            cli_say(cli, "%s is still listed as permanent, but pgquorum does not create a logical slot twice: see "
                          "docs/runbooks/slot-gap.md#a-slot-is-not-permanent.", name);
         else if (gap != NULL && member_is(gap, "from", member_text(gap, "to")))
             cli_say(cli, "%s has a new generation since %s: %s.", name, member_text(slot, "since"), member_text(gap, "reason"));
@@ -213,7 +213,7 @@ static int check(const struct cli *cli, const struct cluster *c, const json_t *a
     if (lsn_option != NULL)
         (void)lsn_parse(lsn_option, &wanted);
     if (slot == NULL)
-        return cli_error(cli, "%s is not among the declared slots: it does not survive a failover", name);
+        return cli_error(cli, "%s is not among the permanent slots: it does not survive a failover", name);
     if (member_flag(slot, "lost"))
         return cli_error(cli, "%s is lost: %s. Start over with a snapshot", name, reason_of_loss(slot));
     now = json_integer_value(json_object_get(slot, "generation"));
@@ -286,13 +286,13 @@ static void missing(const char *name, const json_t *slot, char ret[REASON_LEN])
 {
     ret[0] = '\0';
     if (slot == NULL)
-        snprintf(ret, REASON_LEN, "%s is not among the declared slots", name);
+        snprintf(ret, REASON_LEN, "%s is not among the permanent slots", name);
     else if (member_flag(slot, "lost"))
         snprintf(ret, REASON_LEN, "%s is lost: %s", name, reason_of_loss(slot));
     if (ret[0] != '\0' || json_is_true(json_object_get(slot, "ready")))
         return;
-    snprintf(ret, REASON_LEN, "%s would not survive a failover: no member can take over, or its declaration is not yet "
-                              "known to all members", name);
+    snprintf(ret, REASON_LEN, "%s would not survive a failover: no member can take over, or not all members know yet "
+                              "that it is permanent", name);
     EACH_PAIR(json_object_get(slot, "members"), member, on) {
         if (json_is_string(json_object_get(on, "reason")) && !member_flag(on, "standby_site"))
             snprintf(ret, REASON_LEN, "%s on %s: %s", name, member, member_text(on, "reason"));
@@ -356,7 +356,7 @@ static int wait_ready(const struct cli *cli, const struct cluster *c)
         }
         missing_declaration(answer, only, words);
         if (words[0] == '\0') {
-            cli_say(cli, "%s would survive a failover now", only != NULL ? only : "every declared slot");
+            cli_say(cli, "%s would survive a failover now", only != NULL ? only : "every permanent slot");
             say_consumers_ahead(cli, answer, only);
             say_takeover(cli, answer);
             return 0;

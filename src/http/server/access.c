@@ -433,7 +433,7 @@ bool access_check(struct access *a, struct http_request *r, bool member)
     static const char *const refusals[] = {
         [ACCESS_DENIED] = "Access is denied",
         [ACCESS_NO_TLS] = "Access is denied: changes need TLS. Use https:// with the same address and port, and "
-                          "trust the cluster's authority (for pgquorum, set ctl.cacert)",
+                          "trust the cluster's CA (for pgquorum, set ctl.cacert)",
         [ACCESS_FOREIGN_PAGE] = "Access is denied: a page of another site asked for this (Origin is not Host)",
         [ACCESS_NO_CERTIFICATE] = "client certificate required",
         [ACCESS_NO_CREDENTIALS] = "no auth header received",

@@ -223,7 +223,7 @@ static void metrics_backups(struct metrics *m, struct http *h)
           member_count(report, "ended"));
     gauge(m, "pgquorum_backup_last_full_timestamp_seconds", "When the last full backup ended, 0 without one.",
           member_count(report, "full_ended"));
-    gauge(m, "pgquorum_backup_last_proof_timestamp_seconds", "When a backup was last proven, 0 if none was.",
+    gauge(m, "pgquorum_backup_last_proof_timestamp_seconds", "When a restore test last passed, 0 if never.",
           member_count(report, "proven"));
     gauge(m, "pgquorum_backup_repository_failing", "1 if this node cannot use the backup repository, 0 otherwise.",
           json_given(own, "error") != NULL);

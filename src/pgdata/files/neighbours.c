@@ -41,7 +41,7 @@ const struct neighbour neighbours[NEIGHBOUR_KINDS] = {
                           NOT_SHOWN, .moved_by_reset = true},
     [NEIGHBOUR_REWOUND] = {".pgquorum-rewound", "", "half-rewound data that a bootstrap has replaced", "the operator",
                            0, NOT_SHOWN, .moved_by_reset = true},
-    [NEIGHBOUR_TEST_RESTORE] = {".pgquorum-proof", OR_INSIDE, "a test restore", "a test restore", PROOF_RELEASED,
+    [NEIGHBOUR_TEST_RESTORE] = {".pgquorum-proof", OR_INSIDE, "a restore test", "a restore test", PROOF_RELEASED,
                                 NOT_SHOWN, .moved_by_reset = true},
     [NEIGHBOUR_RESTORE] = {".restore-", NUMBER, "a restored copy, or the data that it has replaced", "that restore",
                            PROOF_RELEASED, NOT_SHOWN, .moved_by_reset = true},
@@ -77,7 +77,7 @@ const struct neighbour neighbours[NEIGHBOUR_KINDS] = {
                              PROOF_MARKED, .shown = NOT_SHOWN},
 
     /* If the data directory's parent is not writable, the jobs' own directory stands in for the data directory. */
-    [NEIGHBOUR_JOB_RESTORE] = {"/proof-data", OR_INSIDE, "a test restore", "a test restore", PROOF_RELEASED,
+    [NEIGHBOUR_JOB_RESTORE] = {"/proof-data", OR_INSIDE, "a restore test", "a restore test", PROOF_RELEASED,
                                .shown = NOT_SHOWN},
 
     /* Elsewhere, after the link from the data directory is gone. */

@@ -133,7 +133,7 @@ static void task_done(struct work *work)
         log_info(k->store->log, "the managed secrets or certificates have changed: reloading the configuration");
         k->reload(k->ctx);
     } else if (m->unfit && !m->witness) {
-        log_error(k->store->log, "cannot reissue this member's certificate: the authority's key is missing or wrong");
+        log_error(k->store->log, "cannot reissue this member's certificate: the CA's key is missing or wrong");
     }
     managed_task_close(m);
 }
@@ -353,7 +353,7 @@ static void publish(struct rotation_driver *k, const struct state_procedure *p, 
     if (p != NULL && procedure_at(p) == FIRST_STEP) {
         json_object_set_new(report, "foreign", json_deep_copy(config->foreign));
         json_add_text(json_object_get(report, "foreign"), "authority",
-                      k->foreign ? "it has certificates or authorities that pgquorum did not issue" : NULL);
+                      k->foreign ? "it has certificates or CAs that pgquorum did not issue" : NULL);
         json_add_true(report, "knows_postgres",
                       same_text(document_text(config->written, SUPERUSER_KEY("username")), "postgres"));
     }

@@ -131,7 +131,7 @@ def test_setup_checks_every_host_and_then_backs_up_from_a_standby(make_cluster, 
     metric = r"^pgquorum_backup_last_timestamp_seconds\S+ 1\d{9}$"
     wait_for(lambda: re.search(metric, first.rest("/metrics")[1], re.M), "the check that follows the procedure")
     page.open(first)
-    page.shows("#facts", "Not proven")
+    page.shows("#facts", "Restore not tested")
 
     # A change needs neither a restart nor a backup, and keeps the other settings.
     before, postmasters = first.section(), [node.postmaster() for node in cluster.nodes]

@@ -259,7 +259,7 @@ def test_a_removed_host_loses_the_repository_of_a_witness(make_cluster):
         while command.poll() is None:
             assert not wrong(primary)
             waiting_segment(primary)
-        assert "Rotated: the authority of backups" in command.stdout.read()
+        assert "Rotated: the CA of the backups" in command.stdout.read()
     assert not reads()
     assert "from the standby" in backup(cluster, "now").stdout
     assert not wrong(primary)

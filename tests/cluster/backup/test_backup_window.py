@@ -80,7 +80,7 @@ def proof_metric(node):
 
 
 def assert_unproven(cluster):
-    assert "No backup has been proven yet" in backup(cluster, "list").stdout
+    assert "No restore test has passed yet" in backup(cluster, "list").stdout
     wait_for(lambda: not any(map(proof_metric, cluster.nodes)), "no proof in the metrics")
 
 
@@ -90,14 +90,14 @@ def test_a_new_or_emptied_repository_is_restorable_and_unproven(make_cluster, ki
     assert cluster.primary().timeline() > 1
     insert(cluster, 1)
     backup(cluster, "verify")
-    assert "Last proven at" in backup(cluster, "list").stdout
+    assert "last passed at" in backup(cluster, "list").stdout
 
     repository = kind(cluster)
     set_up(cluster, repository)
     assert list(repository.path.glob("archive/main/*/00000002.history"))
     assert_unproven(cluster)
     backup(cluster, "verify")
-    assert "Last proven at" in backup(cluster, "list").stdout
+    assert "last passed at" in backup(cluster, "list").stdout
 
     repository.remove("*/main")
     set_up(cluster, repository)

@@ -73,7 +73,7 @@ def test_its_loss_during_a_proof_says_nothing_about_the_backup(holder):
 
     holder.start()
     gone_everywhere(primary, "repository_unusable")
-    assert "No backup has been proven" in backup(cluster, "list").stdout
+    assert "No restore test has passed" in backup(cluster, "list").stdout
     backup(cluster, "verify")
 
 

@@ -32,7 +32,7 @@ def test_the_only_member_proves_and_cleans_up_after_a_cancel_and_a_crash(make_cl
         point.reached()
         node.kill_agent()
         node.start()
-    wait_for(lambda: "Last proven at" in backup(cluster, "list", check=False).stdout, "the repeated proof", limit=120)
+    wait_for(lambda: "last passed at" in backup(cluster, "list", check=False).stdout, "the repeated proof", limit=120)
     cleaned()
     assert "asked no second member" in backup(cluster, "list").stdout
 

@@ -144,10 +144,10 @@ def test_without_room_for_one_database_the_checksums_are_verified(node):
     cluster = node.cluster
     leave_room(node, FOR_NONE_MB)
     said = failed_proof(cluster)
-    assert "have the right checksums" in said and "Not proven: no restore was tried" in said, said
+    assert "have the right checksums" in said and "Not tested: no restore was tried" in said, said
     seen_everywhere(node, "backup_unproven", "risk")
     assert "backup_proof_failed" not in {key[0] for key in in_doctor(node)}
-    assert "No backup has been proven" in backup(cluster, "list").stdout
+    assert "No restore test has passed" in backup(cluster, "list").stdout
 
     with step("the room that it names is enough"):
         leave_room(node, int(re.search(r"at least (\d+) MB free", said)[1]) - RESERVE_MB)

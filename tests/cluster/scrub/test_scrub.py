@@ -182,7 +182,7 @@ def test_what_is_only_reported(make_cluster):
     damage(primary, "index")
     kept_data(standby).rmdir()
     assert scrub(cluster, succeeds=False).count("was not healed: no member is clean") == 2
-    seen_everywhere(primary, "no_clean_member", "wrong", words=f"the newest proven backup is {label}")
+    seen_everywhere(primary, "no_clean_member", "wrong", words=f"the newest tested backup is {label}")
     assert cluster.primary() is primary and all(check() for check in same)
 
 

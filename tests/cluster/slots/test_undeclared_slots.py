@@ -43,7 +43,7 @@ def test_the_printed_command_keeps_the_slot(logical):
     standby = logical.standbys()[0]
     seen_everywhere(standby, "slot_undeclared", "risk", primary, "warehouse")
     (finding,) = findings(standby, "slot_undeclared")
-    logical.cli(*shlex.split(finding["advice"].split("declare it: pgquorum ")[1]), "--force")
+    logical.cli(*shlex.split(finding["advice"].split("permanent: pgquorum ")[1]), "--force")
     gone_everywhere(standby, "slot_undeclared")
     logical.cli("slots", "wait", "--timeout", "150")
     logical.settle()

@@ -47,7 +47,7 @@ static json_t *overridden_settings(const struct pg *pg, bool sync_mode)
     if (sync_mode)
         override(overridden, "synchronous_standby_names", "synchronous_mode");
     if (pg->slots.logical)
-        override(overridden, "hot_standby_feedback", "a declared logical slot");
+        override(overridden, "hot_standby_feedback", "a permanent logical slot");
     if (conf_check_lacks_plugin_list(pg))
         override(overridden, PGCONF_PLUGIN_LIST, "this minor release of PostgreSQL; it applies after the update");
     return overridden;

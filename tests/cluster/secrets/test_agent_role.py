@@ -45,7 +45,7 @@ def test_a_removed_host_is_locked_out_by_hand(make_cluster):
     primary = cluster.wait_primary()
     standby, gone = cluster.standbys()
     warning = cluster.cli("remove", gone.name, "--force", node=primary).stderr
-    for words in ("PostgreSQL passwords", "key of the certificate", "go on streaming", "After removing a member"):
+    for words in ("PostgreSQL passwords", "key of the CA", "go on streaming", "After removing a member"):
         assert words in warning
     old_login = primary.dsn(password=gone.password())
     psycopg2.connect(old_login).close()

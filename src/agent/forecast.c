@@ -31,7 +31,7 @@ static unsigned lag_s(const struct agent *agent, const struct forecast *f, const
 
     if (p->lsn == 0 || !p->running || p->restoring || !forecast_leader_ready(f))
         return LAG_UNKNOWN;
-    if (strcmp(m->shown.state, "streaming") == 0 && p->lag_reference_lsn != 0 && p->lsn >= p->lag_reference_lsn)
+    if (m->shown.state == API_STREAMING && p->lag_reference_lsn != 0 && p->lsn >= p->lag_reference_lsn)
         return 0;
     return (unsigned)(agent_wal_age_ms(agent, p->fork_lsn != 0 ? MIN(p->fork_lsn, p->lsn) : p->lsn) / 1000);
 }

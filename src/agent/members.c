@@ -18,30 +18,30 @@ static bool member_is_witness(const struct agent_member *m)
     return m->record != NULL && m->record->role == MEMBER_WITNESS;
 }
 
-static const char *member_state(const struct agent_member *m)
+static enum api_state member_state(const struct agent_member *m)
 {
     const struct member_status *s = m->status;
 
     if (s == NULL || (m->absent && (s->state != PG_STOPPED || member_is_witness(m))))
-        return "unreachable";
+        return API_UNREACHABLE;
     if (member_is_witness(m))
-        return "running";
+        return API_RUNNING;
     if (s->state == PG_RUNNING && (s->obstacles & OBSTACLE_BIT(OBSTACLE_STALE_POSITION)) != 0)
-        return "unknown";
+        return API_UNKNOWN;
     if (s->state == PG_RUNNING && s->role != ROLE_PRIMARY && (s->streaming || s->in_archive_recovery))
-        return s->streaming ? "streaming" : "in archive recovery";
-    return pg_state_text(s->state);
+        return s->streaming ? API_STREAMING : API_IN_ARCHIVE_RECOVERY;
+    return api_state_of(s->state);
 }
 
-static const char *member_role(const struct agent *a, const struct agent_member *m)
+static enum api_role member_role(const struct agent *a, const struct agent_member *m)
 {
     if (m->leader)
-        return m->status != NULL && m->status->role == ROLE_STANDBY_LEADER ? "standby_leader" : "leader";
+        return m->status != NULL && m->status->role == ROLE_STANDBY_LEADER ? API_STANDBY_LEADER : API_LEADER;
     if (member_is_witness(m))
-        return "witness";
+        return API_WITNESS;
     if (a->dynconf.sync_mode != SYNC_OFF && sync_trusts(dcs_state(a->cfg.dcs), m->name))
-        return a->dynconf.sync_mode == SYNC_QUORUM ? "quorum_standby" : "sync_standby";
-    return "replica";
+        return a->dynconf.sync_mode == SYNC_QUORUM ? API_QUORUM_STANDBY : API_SYNC_STANDBY;
+    return API_REPLICA;
 }
 
 static void member_fill(const struct agent *a, struct agent_member *m, bool connected)
@@ -51,8 +51,8 @@ static void member_fill(const struct agent *a, struct agent_member *m, bool conn
     m->self = strcmp(m->name, a->config->name) == 0;
     m->leader = s->lock.phase == LOCK_HELD && strcmp(s->lock.holder, m->name) == 0;
     m->absent = !m->self && (!connected || m->age_ms > UNREACHABLE_MS);
-    snprintf(m->state, sizeof(m->state), "%s", member_state(m));
-    snprintf(m->role, sizeof(m->role), "%s", member_role(a, m));
+    m->state = member_state(m);
+    m->role = member_role(a, m);
     m->lsn = m->status != NULL ? member_status_lsn(m->status) : 0;
     gather_address(m->record->conn_url, m->host, &m->port);
 }

@@ -4,6 +4,7 @@ add_library(core STATIC
   buf.c
   fields.c
   json.c
+  json_document.c
   json_struct.c
   text.c
   text_code.c

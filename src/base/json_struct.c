@@ -1,29 +1,64 @@
 #include "pgquorum/base/json_struct.h"
 #include "pgquorum/base/json.h"
 
+#include <assert.h>
 #include <stdlib.h>
+
+static char missing[1]; /* its address tells a missing text from null */
+
+void json_key_read(const struct json_key *f, const json_t *object, void *at)
+{
+    const json_t *value = json_object_get(object, f->name);
+
+    assert(f->type < JSON_KEY_WHOLE);
+    if (f->type == JSON_KEY_FLAG || f->type == JSON_KEY_BOOL)
+        *(bool *)at = json_is_true(value);
+    else if (f->type == JSON_KEY_U64 || f->type == JSON_KEY_COUNT)
+        *(uint64_t *)at = member_count(object, f->name);
+    else if (f->type == JSON_KEY_ID)
+        *(uint64_t *)at = strtoull(member_text(object, f->name), NULL, 10);
+    else if (f->type == JSON_KEY_TEXT || f->type == JSON_KEY_LINE)
+        *(const char **)at = member_text(object, f->name);
+    else if (f->type == JSON_KEY_NULLABLE)
+        *(const char **)at = value != NULL ? member_text(object, f->name) : missing;
+    else if (f->type == JSON_KEY_NUMBER)
+        *(struct json_number *)at = (struct json_number){.value = json_integer_value(value),
+                                                         .known = json_is_integer(value),
+                                                         .said_unknown = member_is(object, f->name, "unknown")};
+    else if (f->type == JSON_KEY_MAYBE)
+        *(struct json_maybe *)at = (struct json_maybe){.value = json_is_true(value), .known = value != NULL};
+    else
+        *(json_t **)at = json_given(object, f->name);
+}
 
 void json_struct_read(const struct json_key *table, const json_t *object, void *ret)
 {
-    for (const struct json_key *f = table; f->name != NULL; f++) {
-        void *at = (char *)ret + f->offset;
-
-        if (f->type == JSON_KEY_FLAG || f->type == JSON_KEY_BOOL)
-            *(bool *)at = member_flag(object, f->name);
-        else if (f->type == JSON_KEY_U64 || f->type == JSON_KEY_COUNT)
-            *(uint64_t *)at = member_count(object, f->name);
-        else if (f->type == JSON_KEY_ID)
-            *(uint64_t *)at = strtoull(member_text(object, f->name), NULL, 10);
-        else if (f->type == JSON_KEY_TEXT || f->type == JSON_KEY_LINE)
-            *(const char **)at = member_text(object, f->name);
-        else
-            *(json_t **)at = json_given(object, f->name);
-    }
+    for (const struct json_key *f = table; f->name != NULL; f++)
+        json_key_read(f, object, (char *)ret + f->offset);
 }
 
-/* Returns a field as JSON, or NULL if its key is to be left out. With `empty`, 0 and "" are written too. */
-static json_t *value_of(const struct json_key *f, const void *at, bool empty)
+json_t *json_number_json(struct json_number number)
 {
+    if (number.known)
+        return json_integer(number.value);
+    return number.said_unknown ? json_string("unknown") : NULL;
+}
+
+static json_t *nullable_json(const char *text)
+{
+    if (text == NULL || text == missing)
+        return NULL;
+    return text[0] != '\0' ? json_string(text) : json_null();
+}
+
+static json_t *maybe_json(struct json_maybe maybe)
+{
+    return maybe.known ? json_boolean(maybe.value) : NULL;
+}
+
+json_t *json_key_value(const struct json_key *f, const void *at, bool empty)
+{
+    empty = empty || f->type == JSON_KEY_COUNT || f->type == JSON_KEY_LINE;
     switch (f->type) {
     case JSON_KEY_FLAG:
     case JSON_KEY_BOOL:
@@ -40,15 +75,21 @@ static json_t *value_of(const struct json_key *f, const void *at, bool empty)
                    : NULL;
     case JSON_KEY_JSON:
         return json_incref(*(json_t *const *)at);
+    case JSON_KEY_NULLABLE:
+        return nullable_json(*(const char *const *)at);
+    case JSON_KEY_NUMBER:
+        return json_number_json(*(const struct json_number *)at);
+    case JSON_KEY_MAYBE:
+        return maybe_json(*(const struct json_maybe *)at);
+    default:
+        return NULL;
     }
-    return NULL;
 }
 
 json_t *json_struct_write(const struct json_key *table, const void *values, json_t *object)
 {
     for (const struct json_key *f = table; f->name != NULL; f++) {
-        bool empty = f->type == JSON_KEY_COUNT || f->type == JSON_KEY_LINE || json_object_get(object, f->name) != NULL;
-        json_t *value = value_of(f, (const char *)values + f->offset, empty);
+        json_t *value = json_key_value(f, (const char *)values + f->offset, json_object_get(object, f->name) != NULL);
 
         if (value != NULL)
             json_object_set_new(object, f->name, value);

@@ -36,6 +36,7 @@ add_library(cli STATIC
   client/request.c
   client/request_local.c
   client/room.c
+  client/selection.c
   client/statement.c
   client/superuser.c
   client/target_zone.c

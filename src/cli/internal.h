@@ -1,7 +1,10 @@
 #ifndef PGQUORUM_CLI_INTERNAL_H
 #define PGQUORUM_CLI_INTERNAL_H
 
+#include "cli/client/selection.h"
 #include "cli/output.h"
+#include "pgquorum/api/cluster.h"
+#include "pgquorum/api/procedure.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/cli/cli.h"
 #include "pgquorum/config/config.h"
@@ -90,10 +93,9 @@ char *cli_ask_secret(const struct cli *cli, const char *question, FILE *out);
 
 struct cluster {
     char name[NAME_LEN]; /* as asked for, else the scope of what was found */
-    json_t *document;    /* answer of /cluster; an empty one when the nodes serve another cluster */
+    struct api_cluster api; /* answer of /cluster; one without members when the nodes serve another cluster */
     json_t *state;       /* answer of /state, an object; see with_config_in_use() */
     bool quorum;
-    uint64_t age_ms;
     char base[URL_LEN]; /* "http://host:port" of the node that answered, "" when the nodes serve another cluster */
 };
 
@@ -121,21 +123,12 @@ int own_agent_need_release(const struct cli *cli);
 void cluster_say_quorum(const struct cli *cli, const struct cluster *c);
 /* Nothing can be written now: 0, or 1 and said. Who writes asks first, and need not wait for a refusal. */
 int cluster_need_quorum(const struct cli *cli, const struct cluster *c);
-const json_t *cluster_members(const struct cluster *c);                  /* array */
-const json_t *cluster_member(const struct cluster *c, const char *name); /* NULL none */
-const json_t *cluster_leader(const struct cluster *c);                   /* NULL none */
-const char *cluster_unreachable_site(const struct cluster *c);           /* NULL none */
+const struct api_member *cluster_member(const struct cluster *c, const char *name); /* NULL none */
+const struct api_member *cluster_leader(const struct cluster *c);                   /* NULL none */
+const char *cluster_unreachable_site(const struct cluster *c);                      /* NULL none */
 bool cluster_paused(const struct cluster *c);
 /* A number of the dynamic configuration, or its default. */
 int64_t cluster_setting(const struct cluster *c, const char *key);
-bool member_is_leader(const json_t *member);
-bool member_in_standby_site(const json_t *cluster, const json_t *member); /* `cluster` is the answer of /cluster */
-bool member_tag(const json_t *member, const char *tag);
-/* May be promoted: neither nofailover nor a witness. */
-bool member_may_lead(const json_t *member);
-bool member_is_ready(const json_t *member); /* it may lead, and streams */
-/* "http://host:port" of the member's api_url; false when it has none. */
-bool member_base(const json_t *member, char ret[URL_LEN]);
 /* One request to one node; answer in *ret (http_call_close). True when there is an answer. */
 bool cli_call(const struct cli *cli, const char *base, const char *method, const char *path,
               const char *body, unsigned timeout_ms, struct http_call *ret);
@@ -145,36 +138,36 @@ bool cli_call(const struct cli *cli, const char *base, const char *method, const
 bool cluster_read(const struct cli *cli, const struct cluster *c, const char *path, struct http_call *ret);
 /* cli_call() to the members, leader first, then to the node that answered, until one takes the
  * request. False: none did, or (ret->sent) what became of it is unknown. `first` may be NULL. */
-bool cluster_call(const struct cli *cli, const struct cluster *c, const json_t *first,
+bool cluster_call(const struct cli *cli, const struct cluster *c, const struct api_member *first,
                   const char *method, const char *path, const char *body, unsigned timeout_ms,
                   struct http_call *ret);
 /* The JSON that a node answers with 200, else NULL. */
 json_t *cli_get_json(const struct cli *cli, const char *base, const char *path);
-json_t *member_get_json(const struct cli *cli, const json_t *member, const char *path);
+json_t *member_get_json(const struct cli *cli, const struct api_member *member, const char *path);
 
 /* ---- members given by role and name (members.c) ---- */
 
 /* -r of the verb, default `fallback`. 0 or the exit code. */
 int role_get(const struct cli *cli, const char *fallback, const char **ret);
 /* Its PostgreSQL is that of --member, or without that option has the role. */
-bool member_is_asked_for(const struct cli *cli, const json_t *member, const char *role);
+bool member_is_asked_for(const struct cli *cli, const struct api_member *member, const char *role);
 /* It is among the names args.texts[1 .. last), or there are none. */
-bool member_given(const struct cli *cli, const json_t *member, unsigned last);
-/* Prints the table, and selects the given members that have the role. 0 or the exit code; free *ret in any case. */
-int members_select(const struct cli *cli, const struct cluster *c, const char *role, unsigned last, json_t **ret);
+bool member_given(const struct cli *cli, const struct api_member *member, unsigned last);
+/* Prints the table, and selects the given members that have the role. 0 or the exit code. */
+int members_select(const struct cli *cli, const struct cluster *c, const char *role, unsigned last,
+                   struct selection *ret);
 /* cluster_find_members() and members_select(), for a verb without further arguments. */
-int members_find(struct cli *cli, const char *role, struct cluster *ret_cluster, json_t **ret);
+int members_find(struct cli *cli, const char *role, struct cluster *ret_cluster, struct selection *ret);
 /* "Are you sure you want to <action> members a, b?" unless --force. 0 or the exit code. */
-int members_confirm(const struct cli *cli, const json_t *members, const char *action);
-void members_names(const json_t *members, char *ret, size_t len); /* "a, b" */
+int members_confirm(const struct cli *cli, const struct selection *members, const char *action);
+void members_names(const struct selection *members, char *ret, size_t len); /* "a, b" */
 /* One request to one member: its status code, 0 when there was no answer. */
-int member_call(const struct cli *cli, const json_t *member, const char *method, const char *path,
+int member_call(const struct cli *cli, const struct api_member *member, const char *method, const char *path,
                 const char *body, unsigned timeout_ms, char *ret_text, size_t len,
                 enum text_code *ret_code); /* ret_code may be NULL */
 
 /* members_verbs.c */
-int witnesses_leave(const struct cli *cli, json_t *members);
-bool restart_is_scheduled(const json_t *member);
+int witnesses_leave(const struct cli *cli, struct selection *members);
 
 /* ---- procedures (procedure_verb.c) ---- */
 
@@ -184,16 +177,20 @@ struct progress { /* what has been printed; starts zeroed */
     uint64_t at_ms;
 };
 /* Prints the new lines of a procedure's log and, now and then, what it waits for. */
-void progress_show(const struct cli *cli, struct progress *shown, const json_t *log, const char *waiting);
+void progress_show(const struct cli *cli, struct progress *shown, const char *const *log, size_t log_nr,
+                   const char *waiting);
 enum procedure_outcome { OUTCOME_SUCCEEDED /* or parked */, OUTCOME_STOPPED /* failed or canceled */, OUTCOME_LOST };
 /* Shows its progress until it no longer runs. ret_last may be NULL; see procedure_run_for(). */
-enum procedure_outcome procedure_follow(const struct cli *cli, const struct cluster *c, uint64_t id, json_t **ret_last);
+enum procedure_outcome procedure_follow(const struct cli *cli, const struct cluster *c, uint64_t id,
+                                        struct api_procedure *ret_last);
 /* Makes a request of a procedure, and follows it until it is parked or has ended. Returns the exit code. */
-int procedure_steer(const struct cli *cli, const struct cluster *c, const json_t *procedure, const char *request);
+int procedure_steer(const struct cli *cli, const struct cluster *c, const struct api_procedure *procedure,
+                    const char *request);
 /* Of a restore or an upgrade. Prints the finding, if there is one. */
 bool keeper_is_lost(const struct cli *cli, const struct cluster *c);
-/* Reads c->state again, and replaces *newest by the newest procedure of this kind, if there is one. */
-int procedure_refresh(const struct cli *cli, struct cluster *c, const char *kind, json_t **newest);
+/* Reads c->state again, and replaces *newest, which starts zeroed, by the newest procedure of this kind. Without one
+ * it is not `present`, or stays as it was. Close it. */
+int procedure_refresh(const struct cli *cli, struct cluster *c, const char *kind, struct api_procedure *newest);
 /* Waits for a procedure that is in progress, then starts this one and follows it to its end. Returns the exit code.
  * `stopped`: the error if it fails. */
 int procedure_run(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments,
@@ -201,9 +198,9 @@ int procedure_run(const struct cli *cli, const struct cluster *c, const char *ki
 /* The same, and the procedure's log becomes a field of the result. */
 int procedure_run_with_log(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments,
                            const char *stopped);
-/* The same. *ret_last is the record at its end, in the form of GET /procedures, or stays NULL. */
+/* The same. *ret_last is the record at its end, or stays as it is. Close it. */
 int procedure_run_for(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments,
-                      const char *stopped, json_t **ret_last);
+                      const char *stopped, struct api_procedure *ret_last);
 /* Hands a secret to this host's agent (secrets.h), and returns 0 and its ID, or prints the error. */
 int cli_secret_add(const struct cli *cli, const char *name, const char *text, const char *witness, char *ret_id);
 
@@ -230,8 +227,8 @@ void table_tsv(FILE *out, const char *delimiter, const struct column *columns, s
 int watch_get(const struct cli *cli, unsigned *ret_ms);
 /* Which nodes refuse each other and why, as the answering node knows it (list.c). */
 void refusals_print(const struct cluster *c, FILE *out);
-/* A line for each site in the answer of /cluster or /explain (list.c). */
-void sites_print(const json_t *document, FILE *out);
+/* A line for each site (list.c). */
+void sites_print(const struct api_site *sites, size_t sites_nr, FILE *out);
 /* The cluster's table as every verb prints it (list.c). */
 void cluster_print(const struct cli *cli, const struct cluster *c, enum format format,
                    bool extended);

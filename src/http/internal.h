@@ -2,6 +2,7 @@
 #define PGQUORUM_HTTP_INTERNAL_H
 
 #include "http/samples/recorder.h"
+#include "pgquorum/api/cluster.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
@@ -344,7 +345,8 @@ void explain_leader(const struct forecast *f, char ret[EXPLAIN_LEN]);
 
 /* ---- activity.c ---- */
 struct seen_member {
-    char name[NAME_LEN], state[NAME_LEN];
+    char name[NAME_LEN];
+    enum api_state state;   /* API_OTHER_STATE until it is known */
     uint64_t known_ms;      /* when `state` was last known to be true */
     uint64_t lost_ms;       /* when it fell silent, if this node has seen that and it has not returned; else 0 */
     uint64_t postmaster_us; /* the start of its last running server; 0 unknown */
@@ -398,19 +400,16 @@ const char *document_status(struct http *h, bool concealed, size_t *ret_len);
 /* Name and API address of every member with a PostgreSQL; NULL when failsafe_mode is off. The log has a record of it only
  * where that mode can help (src/agent/failsafe.c), and whoever watches the mode asks everywhere. */
 json_t *document_failsafe(const struct http *h);
-void document_cluster_identity(struct http *h, json_t *object); /* adds nothing until it is known */
+const char *document_cluster_identity(struct http *h, struct json_pool *pool); /* NULL until it is known */
 /* Add what a member is busy with: task, and where it is known task_percent, task_bytes, task_total_bytes. */
 void document_task(json_t *object, const struct member_status *s);
-/* Add query_error and query_age_ms if the member's status query keeps failing. */
-/* Adds "pgbouncer" to a member that has poolers. */
-void pgbouncer_document(json_t *object, const struct member_status *status);
+bool document_task_is_measured(const struct member_status *s);
+/* NULL without poolers. */
+const struct api_pooler *pgbouncer_document(struct json_pool *pool, const struct member_status *status, size_t *ret_nr);
 void pgbouncer_metrics(const struct member_status *self, const char *labels, struct buf *out);
-/* Adds "archive" to a member that has a backlog. */
-void archive_document(json_t *member, const struct archive_status *status);
-json_t *member_facts_document(const struct agent_member *m);
-/* vip.c; NULL if no virtual IP is configured */
-json_t *vip_document(const struct vip_status *status);
-void document_query_error(json_t *object, const struct member_status *s);
+struct api_archive archive_document(const struct archive_status *status); /* present only with a backlog */
+struct api_member_facts member_facts_document(struct json_pool *pool, const struct agent_member *m);
+struct api_vip vip_document(const struct vip_status *status); /* present if a virtual IP is configured */
 bool document_has_positions(const struct member_status *s); /* of a server that does not run they say nothing */
 void document_member_key(json_t *key, const struct agent_member *m); /* state, role, positions, ... */
 void document_close(struct document *d);
@@ -435,7 +434,8 @@ json_t *cluster_document(const struct http_request *r); /* NULL: out of memory *
 json_t *member_replay_lag(const struct http *h, const struct agent_member *m); /* as in /cluster; NULL unknown */
 void api_events(struct http_request *r);
 void api_explain(struct http_request *r);
-json_t *sites_json(const struct forecast *f); /* NULL without sites, or if f is NULL */
+/* NULL without sites, or if f is NULL. */
+const struct api_site *sites_document(struct json_pool *pool, const struct forecast *f, size_t *ret_nr);
 void sites_metrics(const struct forecast *f, const char *labels, struct buf *out);
 json_t *timeline_gaps_json(const char *name, const struct timeline_facts *facts);
 void api_dashboard(struct http_request *r);
@@ -464,12 +464,12 @@ void api_delete_config(struct http_request *r);
 void api_delete_member(struct http_request *r);
 #define HTTP_REMOVED "%s is removed: stop pgquorum there" /* its answer */
 void api_member_action(struct http_request *r);
-json_t *procedure_document(struct http *h); /* of the running one; NULL none */
+struct api_procedure procedure_document(struct http *h, struct json_pool *pool); /* of the running one */
 /* The newest member_status.repository, with the times "archived" and "proven". NULL none. */
 json_t *backups_report(struct http *h);
-json_t *backups_document(struct http *h); /* NULL without backups */
+struct api_backups backups_document(struct http *h, struct json_pool *pool); /* present once they are set up */
 void api_backups(struct http_request *r);
-json_t *restore_document(struct http *h);   /* of a parked restore; NULL none */
+struct api_procedure restore_document(struct http *h, struct json_pool *pool); /* of a parked restore */
 void api_procedures(struct http_request *r);
 void api_start_procedure(struct http_request *r);
 void api_steer_procedure(struct http_request *r);
@@ -497,7 +497,7 @@ void api_delete_restart(struct http_request *r);
 void api_reload(struct http_request *r);
 void api_reserve(struct http_request *r);
 void api_change_reserve(struct http_request *r);
-json_t *reserve_document(const struct reserve_status *reserve);
+struct api_reserve reserve_document(const struct reserve_status *reserve);
 void api_reinitialize(struct http_request *r);
 void api_post_failsafe(struct http_request *r);
 void api_sigterm(struct http_request *r);

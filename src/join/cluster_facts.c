@@ -4,6 +4,7 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/config/cluster_vip.h"
 #include "pgquorum/join/join_protocol.h"
+#include "pgquorum/join/roster.h"
 #include "pgquorum/raft/dcs.h"
 #include "pgquorum/raft/sites.h"
 #include "pgquorum/raft/state.h"
@@ -39,11 +40,18 @@ static json_t *member_facts(struct agent *agent, const struct forecast_member *m
     char postgres[ADDR_LEN];
 
     join_address(member->host, (unsigned)member->port, postgres);
-    return json_pack("{s:s, s:s, s:s, s:s*, s:b, s:b, s:s, s:s*, s:b, s:b, s:b}", "name", record->name, "raft",
-                     record->raft_addr, "api_url", record->api_url, "postgres", serves ? postgres : NULL, "witness",
-                     record->role == MEMBER_WITNESS, "running", is_running(agent, record), "site", record->site, "vip",
-                     vip[0] != 0 ? vip : NULL, "voter", m->voter, "loses_to_standby_site", loses, "leader",
-                     member->leader);
+    return join_member_json(&(struct join_member){.present = true,
+                                                  .name = record->name,
+                                                  .raft = record->raft_addr,
+                                                  .api_url = record->api_url,
+                                                  .postgres = serves ? postgres : NULL,
+                                                  .witness = record->role == MEMBER_WITNESS,
+                                                  .running = is_running(agent, record),
+                                                  .site = record->site,
+                                                  .vip = vip,
+                                                  .voter = m->voter,
+                                                  .loses_to_standby_site = loses,
+                                                  .leader = member->leader});
 }
 
 json_t *cluster_facts(struct agent *agent)

@@ -74,7 +74,7 @@ static bool any_status(struct sim *s, bool (*matches)(const struct member_status
         unsigned members_nr = n->agent_up ? agent_members(n->agent, members, MEMBERS_MAX) : 0;
 
         for (unsigned i = 0; i < members_nr; i++) {
-            if (members[i].status != NULL && matches(members[i].status) && strcmp(members[i].state, "unreachable") != 0)
+            if (members[i].status != NULL && matches(members[i].status) && members[i].state != API_UNREACHABLE)
                 return true;
         }
     }

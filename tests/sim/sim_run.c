@@ -427,9 +427,9 @@ static void find_untrue(struct sim *s, char *words, size_t len)
             bool leads = of == primary;
 
             if (m->leader != leads || (!broken(s, of->index) && !of->config.witness &&
-                                       strcmp(m->state, leads ? "running" : "streaming") != 0))
+                                       m->state != (leads ? API_RUNNING : API_STREAMING)))
                 snprintf(words, len, "%.40s is the primary, and %.40s tells of %.40s as %.20s, %.20s", primary->name, s->nodes[i].name,
-                         m->name, m->role, m->state);
+                         m->name, api_role_text(m->role), api_state_text(m->state));
         }
     }
 }

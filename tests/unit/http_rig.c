@@ -82,8 +82,8 @@ static void add_member(struct rig *rig, unsigned i)
     rig->statuses[i].replayed_lsn = i == 0 ? 0 : 0x5000000;
     *m = (struct agent_member){.status = &rig->statuses[i], .self = i == 0, .leader = i == 0};
     snprintf(m->name, NAME_LEN, "n%u", i);
-    snprintf(m->state, NAME_LEN, "%s", i == 0 ? "running" : "streaming");
-    snprintf(m->role, sizeof m->role, "%s", i == 0 ? "leader" : "replica");
+    m->state = i == 0 ? API_RUNNING : API_STREAMING;
+    m->role = i == 0 ? API_LEADER : API_REPLICA;
     snprintf(m->host, ADDR_LEN, "10.0.0.%u", i + 1);
     m->port = 5432;
     m->age_ms = i == 0 ? 0 : 100;

@@ -36,12 +36,12 @@ struct judge_scene {
 
 static inline void judge_scene_member(struct judge_scene *t, unsigned i)
 {
-    static const char *const roles[] = {"leader", "quorum_standby", "quorum_standby", "witness"};
+    static const enum api_role roles[] = {API_LEADER, API_QUORUM_STANDBY, API_QUORUM_STANDBY, API_WITNESS};
     struct agent_member *m = &t->f.members[i].shown;
     struct state_member *record = &t->state.members[t->state.members_nr++];
 
     snprintf(m->name, NAME_LEN, "n%u", i);
-    snprintf(m->role, sizeof(m->role), "%s", roles[i]);
+    m->role = roles[i];
     memcpy(record->name, m->name, NAME_LEN);
     m->record = record;
     m->status = &t->s[i];

@@ -75,7 +75,7 @@ static void nobody_answers(struct rig *rig)
 
 static void member_silent(struct rig *rig)
 {
-    snprintf(rig->agent.members[2].state, NAME_LEN, "unreachable");
+    rig->agent.members[2].state = API_UNREACHABLE;
 }
 
 static void only_witness(struct rig *rig)
@@ -1013,7 +1013,7 @@ static void test_cluster_measurements(void **state)
                               " \"slots\": [{\"name\": \"n1\", \"type\": \"physical\", \"active\": false,"
                               " \"retained_bytes\": 600, \"wal_status\": \"reserved\"}], \"max_slot_wal_keep_bytes\": -1,"
                               " \"operation\": {\"name\": \"stop\", \"idle_ms\": 7}}");
-    strcpy(rig.agent.members[0].state, "unreachable");
+    rig.agent.members[0].state = API_UNREACHABLE;
     expect_measurements(&rig, "{\"version\": \"0.1.0\"}");
     rig_close(&rig);
 }
@@ -1057,7 +1057,7 @@ static void test_cluster_progress(void **state)
         assert_null(json_object_get(row, keys[i]));
     json_decref(cluster);
 
-    snprintf(rig.agent.members[2].state, NAME_LEN, "unreachable");
+    rig.agent.members[2].state = API_UNREACHABLE;
     cluster = ask_json(&rig, "/cluster");
     row = json_array_get(json_object_get(cluster, "members"), 2);
     for (unsigned i = 0; i < 5; i++)

@@ -20,7 +20,7 @@ static void set_state(struct judge_scene *t, unsigned i, enum pg_state state)
 {
     t->s[i].state = state;
     t->s[i].streaming = t->p[i].streaming = t->p[i].running = state == PG_RUNNING;
-    snprintf(t->f.members[i].shown.state, NAME_LEN, "%s", pg_state_text(state));
+    t->f.members[i].shown.state = api_state_of(state);
 }
 
 /* Every status field that an older release lacks is zero here. */

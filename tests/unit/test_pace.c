@@ -68,10 +68,11 @@ static void an_archive_that_is_behind_is_told_from_a_dead_one(void **state)
 static const char *join_says(struct join_progress *p, unsigned second, const char *row)
 {
     static char message[CLI_TEXT_LEN];
-    json_auto_t *own = json_from_text(row);
+    json_auto_t *given = json_from_text(row);
+    document_auto struct api_member own = api_member_take(json_incref(given));
 
-    join_describe_task(p, own, message);
-    join_add_signs_of_work(p, own, member_text(own, "segment"), 1000 + second * 1000, message);
+    join_describe_task(p, &own, message);
+    join_add_signs_of_work(p, &own, member_text(given, "segment"), 1000 + second * 1000, message);
     return message;
 }
 

@@ -1,6 +1,7 @@
 #ifndef PGQUORUM_AGENT_H
 #define PGQUORUM_AGENT_H
 
+#include "pgquorum/api/states.h"
 #include "pgquorum/config/config.h"
 #include "pgquorum/raft/dcs.h"
 #include "pgquorum/config/dynconf.h"
@@ -103,8 +104,8 @@ struct agent_member {          /* record overlaid with the newest status (decisi
     const char *refusal;    /* why it and this node refuse each other; NULL if they do not */
     enum text_code refusal_code;
     bool too_old; /* that refusal is for its release */
-    char state[NAME_LEN];   /* text as the API shows it: "running", "streaming", "stopped", "unreachable"... */
-    char role[32];          /* "leader", "standby_leader", "sync_standby", "quorum_standby", "replica" */
+    enum api_state state;
+    enum api_role role;
     char host[ADDR_LEN];    /* of conn_url */
     int port;
     uint64_t lsn;           /* received or flush */

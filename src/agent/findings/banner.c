@@ -27,7 +27,7 @@ static const char *describe_primary(const struct judge_input *in, char ret[REASO
     }
     if (in->leader_ready) {
         snprintf(ret, REASON_LEN, "the %s, %s, is running%s",
-                 same_text(holder->shown.role, "standby_leader") ? "standby leader" : "primary", holder->shown.name,
+                 holder->shown.role == API_STANDBY_LEADER ? "standby leader" : "primary", holder->shown.name,
                  in->commits_wait ? ", but its commits wait" : "");
         return NULL;
     }

@@ -45,7 +45,7 @@ bool judge_present(const struct forecast_member *m)
 
 bool judge_has_postgres(const struct forecast_member *m)
 {
-    return judge_present(m) && strcmp(m->shown.role, "witness") != 0;
+    return judge_present(m) && m->shown.role != API_WITNESS;
 }
 
 const char *judge_date(int64_t seconds, char ret[32])

@@ -164,7 +164,7 @@ void judge_leader(struct judgement *j, const struct judge_input *in)
 /* A member that is being created is no standby yet. One in a standby site is not meant to take over. */
 static bool is_standby(const struct forecast_member *m)
 {
-    return !m->shown.leader && strcmp(m->shown.role, "witness") != 0 && !m->candidate.standby_site &&
+    return !m->shown.leader && m->shown.role != API_WITNESS && !m->candidate.standby_site &&
            !(judge_present(m) && m->shown.status->state == PG_CREATING_REPLICA);
 }
 

@@ -90,12 +90,13 @@ void judge_postgres(struct judgement *j, const struct judge_input *in, const str
     bool awaits_cluster = m->shown.self && !judge_informed(in) && strcmp(s->reason_code, "waiting_for_cluster") == 0;
 
     if (s->state == PG_CREATING_REPLICA && same_text(s->reason_code, reason_name(REASON_clone_failed)))
-        FINDING_ADD(j, postgres_down, name, name, m->shown.state, s->reason)->level = FINDING_RISK;
+        FINDING_ADD(j, postgres_down, name, name, api_state_text(m->shown.state), s->reason)->level = FINDING_RISK;
     else if (s->state == PG_CREATING_REPLICA)
         FINDING_ADD(j, member_cloning, name, name);
     else if (s->state != PG_RUNNING && !s->still_open && !awaits_cluster &&
              !transition_sets_aside(&in->forecast->view.transition, name))
-        FINDING_ADD(j, postgres_down, name, name, m->shown.state, s->reason)->grace_ms = down_grace_ms(in, m);
+        FINDING_ADD(j, postgres_down, name, name, api_state_text(m->shown.state), s->reason)->grace_ms =
+            down_grace_ms(in, m);
     else if (s->state == PG_RUNNING && judge_informed(in) && in->leader_ready && !m->shown.leader &&
              s->role == ROLE_REPLICA && (s->obstacles & OBSTACLE_BIT(OBSTACLE_STALE_POSITION)) == 0)
         judge_replication(j, in, m);

@@ -129,7 +129,7 @@ static json_t *new_section(const struct cli *cli, const struct cluster *c, const
     if (repository != NULL) /* only a repository that is named may be empty */
         json_object_set_new(section, "repository_id", json_null());
     json_object_set(section, "give_up_wal", json_given(stored, "give_up_wal")); /* it may precede the first setup */
-    repository_options(cli, member_text(c->document, "scope"), section);
+    repository_options(cli, c->api.scope, section);
     set_blocks(cli, stored, section);
     return section;
 }
@@ -182,14 +182,14 @@ int backup_follow(const struct cli *cli, const struct cluster *c, const char *ki
 {
     bool only_check = member_flag(arguments, "check_new"); /* if it passes, the setup's own record follows */
     struct cli quiet = *cli;
-    json_auto_t *last = NULL;
+    document_auto struct api_procedure last = {0};
     int rv;
 
     quiet.io.out = wants_json(cli) ? cli->io.err : cli->io.out;
     rv = procedure_run_for(&quiet, c, kind, arguments, "the procedure has not succeeded", &last);
     json_decref(arguments);
-    if (last != NULL && wants_json(cli) && (rv != 0 || !only_check))
-        objects_print(cli->io.out, FORMAT_JSON, json_incref(last));
+    if (last.present && wants_json(cli) && (rv != 0 || !only_check))
+        objects_print(cli->io.out, FORMAT_JSON, api_procedure_json(&last));
     return rv;
 }
 
@@ -198,7 +198,7 @@ static int run_setup(const struct cli *cli, const struct cluster *c, json_t *sec
     int rv = backup_follow(cli, c, PROCEDURE_BACKUP_SETUP, arguments_for(cli, section, take_over));
 
     if (rv == 0)
-        way_back_show(cli, member_text(c->document, "scope"), section);
+        way_back_show(cli, c->api.scope, section);
     return rv;
 }
 

@@ -44,8 +44,8 @@ static json_t *fetch_list(const struct cli *cli, const struct cluster *c)
     struct wait wait = wait_begin(cli, "the list of backups", CLI_CALL_MS, PROCEDURE_POLL_MS);
 
     do {
-        EACH_ITEM(cluster_members(c), member) {
-            bool asked = !member_is(member, "state", "unreachable");
+        EACH_OF(c->api.members, c->api.members_nr, member) {
+            bool asked = member->state != API_UNREACHABLE;
             json_auto_t *list = asked ? member_get_json(cli, member, "/backups") : NULL;
             uint64_t version = member_count(list, "version"), newest = member_count(best, "version");
 
@@ -120,7 +120,7 @@ static int backup_list(const struct cli *cli, const struct cluster *c)
     json_auto_t *list = NULL;
     int rv = 0;
 
-    if (json_given(c->document, "backups") == NULL)
+    if (!c->api.backups.present)
         return cli_error(cli, "backups are not set up; run `pgquorum backup setup`");
     list = fetch_list(cli, c);
     if (worth(list) < LIST_READ) {

@@ -111,10 +111,10 @@ static bool list_databases(struct finder *f, PGconn *primary)
 /* Just after a change of primary, the archive may still lack the former primary's last segments. */
 static bool former_wal_is_archived(const struct finder *f)
 {
-    json_auto_t *now = cli_get_json(f->cli, f->cluster->base, "/cluster");
-    const json_t *leader = cluster_leader(&(struct cluster){.document = now});
+    document_auto struct api_cluster now = api_cluster_take(cli_get_json(f->cli, f->cluster->base, "/cluster"));
+    const struct api_member *leader = members_leader(&now);
 
-    return leader != NULL && !member_flag(leader, "holds_received_wal");
+    return leader != NULL && !leader->holds_received_wal;
 }
 
 /* Has the primary archive its current WAL segment, because the mistake that is searched for may be seconds old. */

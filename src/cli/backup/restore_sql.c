@@ -47,7 +47,7 @@ static PGconn *checked(const struct cli *cli, PGconn *conn)
 
 bool restore_use_primary(const struct cli *cli, const struct cluster *c)
 {
-    if (member_is(cluster_leader(c), "state", "running"))
+    if (member_in_state(cluster_leader(c), API_RUNNING))
         return superuser_assume(cli) == 0;
     cli_error(cli, "the cluster has no primary; see `pgquorum explain`");
     return false;
@@ -56,11 +56,11 @@ bool restore_use_primary(const struct cli *cli, const struct cluster *c)
 /* Login triggers can be turned off only if the server's version is known. */
 PGconn *restore_connect_primary(const struct cli *cli, const struct cluster *c, const char *database)
 {
-    const json_t *facts = json_object_get(cluster_leader(c), "pgquorum");
-    struct login login = {.member = cluster_leader(c),
+    const struct api_member *leader = cluster_leader(c);
+    struct login login = {.member = leader,
                           .database = database,
                           .pins_superuser = true,
-                          .major = (unsigned)(member_count(facts, "server_version") / 10000),
+                          .major = leader != NULL ? (unsigned)(leader->pgquorum.server_version / 10000) : 0,
                           .more = keywords};
 
     return checked(cli, connect_as(cli->config, login));

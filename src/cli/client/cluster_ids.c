@@ -8,13 +8,15 @@
 #include <stdio.h>
 #include <string.h>
 
-struct cluster_ids cluster_ids_of_answers(const json_t *cluster, const json_t *state)
+struct cluster_ids cluster_ids_of_answers(const struct api_cluster *cluster, const json_t *state)
 {
     const char *cluster_id = member_text(json_object_get(state, "cluster"), "id");
     struct cluster_ids ids = {0};
 
-    snprintf(ids.scope, sizeof(ids.scope), "%s", member_text(cluster, "scope"));
-    snprintf(ids.identity, sizeof(ids.identity), "%s", member_text(cluster, "cluster_identity"));
+    if (cluster != NULL) {
+        snprintf(ids.scope, sizeof(ids.scope), "%s", cluster->scope);
+        snprintf(ids.identity, sizeof(ids.identity), "%s", cluster->cluster_identity);
+    }
     snprintf(ids.system_id, sizeof(ids.system_id), "%s", member_text(state, "initialize"));
     if (cluster_id[strspn(cluster_id, "0")] != '\0')
         snprintf(ids.cluster_id, sizeof(ids.cluster_id), "%s", cluster_id);

@@ -23,7 +23,7 @@ enum cluster_match {
 };
 
 /* From a node's answers to /cluster and /state; either may be NULL. */
-struct cluster_ids cluster_ids_of_answers(const json_t *cluster, const json_t *state);
+struct cluster_ids cluster_ids_of_answers(const struct api_cluster *cluster, const json_t *state);
 struct cluster_ids cluster_ids_of_replay(const struct identity *identity, const struct replay *replay);
 /* Of the configuration's Raft directory; all unknown if it cannot be read. */
 struct cluster_ids cluster_ids_of_host(const struct cli *cli);

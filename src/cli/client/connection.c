@@ -25,15 +25,13 @@ static const char *site_vip(const struct cluster *c, const char *site)
 {
     const char *address = "";
 
-    EACH_ITEM(cluster_members(c), member) {
-        const json_t *vip = json_object_get(member, "vip");
-
-        if (site != NULL && !member_is(member, "site", site))
+    EACH_OF(c->api.members, c->api.members_nr, member) {
+        if (site != NULL && !same_text(member->site, site))
             continue;
-        if (member_is_leader(member) && json_object_get(vip, "error") != NULL)
+        if (member_is_leader(member) && member->vip.error[0] != '\0')
             return ""; /* the address may be another machine's */
-        if (vip != NULL && (address[0] == '\0' || member_is_leader(member)))
-            address = member_text(vip, "address");
+        if (member->vip.present && (address[0] == '\0' || member_is_leader(member)))
+            address = member->vip.address;
     }
     return address;
 }
@@ -52,8 +50,8 @@ size_t cluster_vips_nr(const struct cluster *c)
 {
     json_auto_t *addresses = json_object();
 
-    EACH_ITEM(cluster_members(c), member) {
-        const char *address = site_vip(c, member_text(member, "site"));
+    EACH_OF(c->api.members, c->api.members_nr, member) {
+        const char *address = site_vip(c, member->site);
 
         json_add_true(addresses, address, address[0] != '\0');
     }
@@ -72,12 +70,12 @@ bool cluster_uses_tls(const struct cli *cli, const struct cluster *c)
     return tls;
 }
 
-int pooler_port(const json_t *member)
+int pooler_port(const struct api_member *member)
 {
-    EACH_ITEM(json_object_get(member, "pgbouncer"), pooler) {
-        const char *colon = strrchr(member_text(pooler, "address"), ':');
+    EACH_OF(member->pgbouncer, member->pgbouncer_nr, pooler) {
+        const char *colon = strrchr(pooler->address, ':');
 
-        if (colon != NULL && !member_flag(pooler, "remote"))
+        if (colon != NULL && !pooler->remote)
             return (int)strtol(colon + 1, NULL, 10);
     }
     return 0;
@@ -85,18 +83,13 @@ int pooler_port(const json_t *member)
 
 bool cluster_pools_by_transaction(const struct cluster *c)
 {
-    EACH_ITEM(cluster_members(c), member) {
-        EACH_ITEM(json_object_get(member, "pgbouncer"), pooler) {
-            if (!member_flag(pooler, "remote") && !member_is(pooler, "pool_mode", "session"))
+    EACH_OF(c->api.members, c->api.members_nr, member) {
+        EACH_OF(member->pgbouncer, member->pgbouncer_nr, pooler) {
+            if (!pooler->remote && !same_text(pooler->pool_mode, "session"))
                 return true;
         }
     }
     return false;
-}
-
-bool member_is_read_replica(const json_t *member)
-{
-    return member_tag(member, "nofailover") && member_tag(member, "nosync");
 }
 
 /* Lists the servers of a connection string as [{"host", "port", "member"}]. A virtual IP stands for the members of its
@@ -112,15 +105,15 @@ static json_t *list_servers(const struct cli *cli, const struct cluster *c, cons
     if (by_vip && cluster_vip(c)[0] == '\0')
         return servers;
     /* Round 0 puts the leader first, and round i takes member i - 1. */
-    for (size_t i = by_vip ? 0 : 1; i <= json_array_size(cluster_members(c)); i++) {
-        const json_t *member = i == 0 ? cluster_leader(c) : json_array_get(cluster_members(c), i - 1);
-        const char *vip = by_vip ? site_vip(c, member_text(member, "site")) : "";
-        const char *host = vip[0] != '\0' ? vip : member_text(member, "host");
-        const char *key = vip[0] != '\0' ? vip : member_text(member, "name");
-        int port = how->route == VIA_PGBOUNCER ? pooler_port(member) : (int)member_count(member, "port");
-        bool preferred = how->prefer_standby && member_is_read_replica(member) && !member_tag(member, "noloadbalance");
+    for (size_t i = by_vip && cluster_leader(c) != NULL ? 0 : 1; i <= c->api.members_nr; i++) {
+        const struct api_member *member = i == 0 ? cluster_leader(c) : &c->api.members[i - 1];
+        const char *vip = by_vip ? site_vip(c, member->site) : "";
+        const char *host = vip[0] != '\0' ? vip : member->host;
+        const char *key = vip[0] != '\0' ? vip : member->name;
+        int port = how->route == VIA_PGBOUNCER ? pooler_port(member) : (int)member->port;
+        bool preferred = how->prefer_standby && member_is_read_replica(member) && !member->tags.noloadbalance;
 
-        if (member_text(member, "host")[0] == '\0' || port == 0 || member_flag(listed, key) ||
+        if (member->host[0] == '\0' || port == 0 || member_flag(listed, key) ||
             (how->only != NULL && member != how->only) || foreign_at_member(cli, member))
             continue;
         json_add_true(listed, key, true);

@@ -27,15 +27,13 @@ enum connection_route { VIA_MEMBERS, VIA_VIP, VIA_PGBOUNCER };
 struct connection {
     enum connection_driver driver;
     enum connection_route route;
-    const json_t *only; /* a member; NULL all */
+    const struct api_member *only; /* a member; NULL all */
     bool prefer_standby;
     bool verifies;                 /* the server's certificate and name */
     const char *dbname, *username; /* may be NULL */
     unsigned answer_timeout_s;     /* pgJDBC and node-postgres; 0 none */
 };
 
-/* It can neither become the primary nor confirm commits, as after `join --read-replica`. */
-bool member_is_read_replica(const json_t *member);
 bool connection_is_for_libpq(const struct connection *how);
 /* Returns the virtual IP with its prefix length, or "" if the cluster has none that works. */
 const char *cluster_vip(const struct cluster *c);
@@ -43,7 +41,7 @@ const char *cluster_vip(const struct cluster *c);
 size_t cluster_vips_nr(const struct cluster *c);
 bool cluster_uses_tls(const struct cli *cli, const struct cluster *c);
 /* 0 if the member has no PgBouncer of its own. */
-int pooler_port(const json_t *member);
+int pooler_port(const struct api_member *member);
 /* Whether a member has a PgBouncer of its own that is not set up for session pooling. */
 bool cluster_pools_by_transaction(const struct cluster *c);
 /* The route for a driver that is not given a list of hosts by default. */

@@ -38,7 +38,7 @@ struct search {
     struct node nodes[NODES_MAX];
     size_t nodes_nr;
     struct http_call calls[2 * NODES_MAX]; /* of node i: 2 * i /cluster, 2 * i + 1 /state */
-    json_t *documents[NODES_MAX];
+    struct api_cluster documents[NODES_MAX]; /* present once they are decoded */
 };
 
 /* ---- whom to ask ---- */
@@ -175,28 +175,30 @@ static bool has_state(const struct search *s, size_t i)
 }
 
 /* The node's document, once both of its answers are there. */
-static const json_t *node_document(struct search *s, size_t i)
+static const struct api_cluster *node_document(struct search *s, size_t i)
 {
     struct http_call *cluster = &s->calls[2 * i];
-    json_auto_t *document = NULL, *state = NULL;
+    struct api_cluster document;
+    json_auto_t *state = NULL;
 
-    if (s->documents[i] != NULL || !s->nodes[i].asked)
-        return s->documents[i];
-    if (!cluster->done || cluster->err != 0 || cluster->status != 200 || !s->calls[2 * i + 1].done)
+    if (s->documents[i].present)
+        return &s->documents[i];
+    if (!s->nodes[i].asked || !cluster->done || cluster->err != 0 || cluster->status != 200 || !s->calls[2 * i + 1].done)
         return NULL;
-    document = json_loads(buf_cstr(&cluster->answer), 0, NULL);
-    if (!json_is_array(json_object_get(document, "members")))
+    document = api_cluster_take(json_loads(buf_cstr(&cluster->answer), 0, NULL));
+    if (document.members == NULL) {
+        json_document_close(&document);
         return NULL;
+    }
     state = has_state(s, i) ? json_loads(buf_cstr(&s->calls[2 * i + 1].answer), 0, NULL) : NULL;
-    s->nodes[i].ids = cluster_ids_of_answers(document, state);
-    return s->documents[i] = json_incref(document);
+    s->nodes[i].ids = cluster_ids_of_answers(&document, state);
+    s->documents[i] = document;
+    return &s->documents[i];
 }
 
-static bool document_quorum(const json_t *document)
+static bool document_quorum(const struct api_cluster *document)
 {
-    const json_t *quorum = json_object_get(document, "quorum");
-
-    return quorum == NULL || json_is_true(quorum);
+    return !document->quorum.known || document->quorum.value;
 }
 
 /* ---- which cluster ---- */
@@ -223,15 +225,15 @@ static void choose_by_host(struct search *s)
 /* How many of the addresses answer for the cluster of node i, or are those of its members. */
 static size_t addresses_of_cluster(struct search *s, size_t i)
 {
-    const json_t *members = json_object_get(s->documents[i], "members");
+    const struct api_cluster *document = &s->documents[i];
     char base[URL_LEN];
     size_t n = 0;
 
     for (size_t k = 0; k < s->nodes_nr; k++) {
         bool belongs = in_scope(s, k) && cluster_ids_compare(&s->nodes[i].ids, &s->nodes[k].ids) == CLUSTER_SAME;
 
-        for (size_t m = 0; !belongs && m < json_array_size(members); m++)
-            belongs = member_base(json_array_get(members, m), base) && strcasecmp(base, s->nodes[k].base) == 0;
+        for (size_t m = 0; !belongs && m < document->members_nr; m++)
+            belongs = member_base(&document->members[m], base) && strcasecmp(base, s->nodes[k].base) == 0;
         n += belongs;
     }
     return n;
@@ -273,12 +275,12 @@ static enum cluster_match node_match(struct search *s, size_t i)
 
 static bool node_suffices(struct search *s, size_t i)
 {
-    if (!in_scope(s, i) || !document_quorum(s->documents[i]) || !has_state(s, i))
+    if (!in_scope(s, i) || !document_quorum(&s->documents[i]) || !has_state(s, i))
         return false;
     if (cluster_ids_known(&s->ours))
         return node_match(s, i) == CLUSTER_SAME;
     /* A node with fewer members than there are addresses may be the one that does not belong. */
-    return json_array_size(json_object_get(s->documents[i], "members")) >= s->nodes_nr;
+    return s->documents[i].members_nr >= s->nodes_nr;
 }
 
 static bool enough_cb(void *ctx, struct http_call *call)
@@ -317,7 +319,8 @@ static void search_ask(const struct cli *cli, struct search *s, unsigned timeout
 static void search_close(struct search *s)
 {
     for (size_t i = 0; i < s->nodes_nr; i++) {
-        json_replace(&s->documents[i], NULL);
+        json_document_close(&s->documents[i]);
+        s->documents[i] = (struct api_cluster){0};
         s->nodes[i].asked = false;
     }
     for (size_t i = 0; i < 2 * s->nodes_nr; i++) {
@@ -343,15 +346,15 @@ static void search_patiently(const struct cli *cli, struct search *s)
 }
 
 /* A node whose Raft directory is new answers as well, and knows of nobody. */
-static bool document_blank(const json_t *document)
+static bool document_blank(const struct api_cluster *document)
 {
-    return json_array_size(json_object_get(document, "members")) == 0;
+    return document->members_nr == 0;
 }
 
 /* The first complete answer with a quorum cancels the other calls, and some of those nodes had answered /cluster only. */
 static bool node_better(struct search *s, size_t one, size_t other)
 {
-    const json_t *a = s->documents[one], *b = s->documents[other];
+    const struct api_cluster *a = &s->documents[one], *b = &s->documents[other];
 
     if ((node_match(s, one) == CLUSTER_OTHER) != (node_match(s, other) == CLUSTER_OTHER))
         return node_match(s, other) == CLUSTER_OTHER;
@@ -363,7 +366,7 @@ static bool node_better(struct search *s, size_t one, size_t other)
         return false;
     if (document_blank(a) != document_blank(b))
         return document_blank(b);
-    return member_count(a, "age_ms") < member_count(b, "age_ms");
+    return a->age_ms.value < b->age_ms.value;
 }
 
 /* Index of the best answer, nodes_nr when there is none. */
@@ -379,12 +382,12 @@ static size_t search_best(struct search *s)
 }
 
 /* Members that an answer names: nodes on one host have different REST ports. */
-static void nodes_named(struct search *s, const json_t *members)
+static void nodes_named(struct search *s, const struct api_cluster *document)
 {
     char base[URL_LEN];
 
-    for (size_t i = 0; i < json_array_size(members); i++) {
-        if (member_base(json_array_get(members, i), base))
+    EACH_OF(document->members, document->members_nr, member) {
+        if (member_base(member, base))
             node_add(s, base);
     }
 }
@@ -396,7 +399,7 @@ static int search_failed(const struct cli *cli, const struct search *s, const ch
     for (size_t i = 0; i < s->nodes_nr; i++) {
         const struct http_call *call = &s->calls[2 * i];
 
-        if (s->documents[i] != NULL)
+        if (s->documents[i].present)
             fprintf(cli->io.err, "  %s: another cluster answers there\n", s->nodes[i].base);
         else if (call->err == 0)
             fprintf(cli->io.err, "  %s: status %d to /cluster\n", s->nodes[i].base, call->status);
@@ -410,20 +413,20 @@ static int search_failed(const struct cli *cli, const struct search *s, const ch
 
 static void cluster_take(const struct cli *cli, struct search *s, size_t best, const char *name, struct cluster *ret)
 {
-    const char *scope = json_string_value(json_object_get(s->documents[best], "scope"));
+    const char *scope = s->documents[best].scope;
 
     memset(ret, 0, sizeof(*ret));
-    snprintf(ret->name, sizeof(ret->name), "%s", name != NULL ? name : scope != NULL ? scope : "");
-    if (scope != NULL && strcmp(scope, ret->name) != 0) { /* nothing is known of that one */
+    snprintf(ret->name, sizeof(ret->name), "%s", name != NULL ? name : scope);
+    if (scope[0] != '\0' && strcmp(scope, ret->name) != 0) { /* nothing is known of that one */
         cli_warn(cli, "the nodes that answer belong to cluster %s, not %s", scope, ret->name);
-        ret->document = json_pack("{s:[]}", "members");
+        ret->api = api_cluster_take(json_pack("{s:[]}", "members"));
         ret->state = json_object();
         ret->quorum = true;
     } else {
         snprintf(ret->base, sizeof(ret->base), "%s", s->nodes[best].base);
-        ret->quorum = document_quorum(s->documents[best]);
-        ret->age_ms = member_count(s->documents[best], "age_ms");
-        ret->document = json_loads(buf_cstr(&s->calls[2 * best].answer), 0, NULL); /* it may have been asked again */
+        ret->quorum = document_quorum(&s->documents[best]);
+        ret->api = s->documents[best];
+        s->documents[best] = (struct api_cluster){0};
         if (has_state(s, best))
             ret->state = json_loads(buf_cstr(&s->calls[2 * best + 1].answer), 0, NULL);
     }
@@ -475,10 +478,10 @@ static int search_note_foreign(struct cli *cli, struct search *s, size_t best)
     if (!foreign_begin(cli, cluster_ids_known(&s->ours) ? &s->ours : &s->nodes[best].ids))
         return cli_error(cli, "out of memory");
     for (size_t i = 0; i < s->nodes_nr; i++) {
-        if (s->documents[i] != NULL && (has_state(s, i) || i == best))
+        if (s->documents[i].present && (has_state(s, i) || i == best))
             foreign_judge(cli, s->nodes[i].base, &s->nodes[i].ids);
     }
-    foreign_probe_members(cli, json_object_get(s->documents[best], "members"));
+    foreign_probe_members(cli, &s->documents[best]);
     return 0;
 }
 
@@ -502,8 +505,8 @@ static int search_finish(struct cli *cli, struct search *s, const char *name, st
     if (best == s->nodes_nr || s->nodes[best].unverified)
         return search_failed(cli, s, name);
     if (name != NULL && !in_scope(s, best) &&
-        json_find_named(json_object_get(s->documents[best], "members"), name) != NULL)
-        return refuse_member_name(cli, name, member_text(s->documents[best], "scope"));
+        members_named(&s->documents[best], name) != NULL)
+        return refuse_member_name(cli, name, s->documents[best].scope);
     /* cluster_take reports a cluster with another name than the one asked for. */
     if (name == NULL || in_scope(s, best))
         rv = cluster_ids_compare(&s->ours, &s->nodes[best].ids) == CLUSTER_OTHER ? search_failed(cli, s, name)
@@ -539,8 +542,8 @@ static int cluster_search(struct cli *cli, const char *name, struct cluster *ret
     if ((rv = choose_cluster(s)) != 0)
         return rv;
     best = search_best(s);
-    if (best < s->nodes_nr && node_match(s, best) != CLUSTER_OTHER && !document_quorum(s->documents[best])) {
-        nodes_named(s, json_object_get(s->documents[best], "members"));
+    if (best < s->nodes_nr && node_match(s, best) != CLUSTER_OTHER && !document_quorum(&s->documents[best])) {
+        nodes_named(s, &s->documents[best]);
         now_ms = monotonic_ms();
         search_ask(cli, s, now_ms < end_ms ? (unsigned)(end_ms - now_ms) : 1);
     }
@@ -563,7 +566,7 @@ int cluster_find_any(struct cli *cli, struct cluster *ret)
 
 void cluster_close(struct cluster *c)
 {
-    json_decref(c->document);
+    json_document_close(&c->api);
     json_decref(c->state);
     memset(c, 0, sizeof(*c));
 }
@@ -587,90 +590,33 @@ int cluster_need_quorum(const struct cli *cli, const struct cluster *c)
 
 /* ---- what the answers say ---- */
 
-const json_t *cluster_members(const struct cluster *c)
+const struct api_member *cluster_member(const struct cluster *c, const char *name)
 {
-    return json_object_get(c->document, "members");
+    return members_named(&c->api, name);
 }
 
-const json_t *cluster_member(const struct cluster *c, const char *name)
+const struct api_member *cluster_leader(const struct cluster *c)
 {
-    return json_find_named(cluster_members(c), name);
-}
-
-const json_t *cluster_leader(const struct cluster *c)
-{
-    EACH_ITEM(cluster_members(c), member) {
-        if (member_is_leader(member))
-            return member;
-    }
-    return NULL;
+    return members_leader(&c->api);
 }
 
 const char *cluster_unreachable_site(const struct cluster *c)
 {
-    EACH_ITEM(json_object_get(c->document, "sites"), site) {
-        if (!member_flag(site, "reachable"))
-            return member_text(site, "name");
+    EACH_OF(c->api.sites, c->api.sites_nr, site) {
+        if (!site->reachable)
+            return site->name;
     }
     return NULL;
 }
 
-bool member_in_standby_site(const json_t *cluster, const json_t *member)
-{
-    const json_t *site = json_find_named(json_object_get(cluster, "sites"), member_text(member, "site"));
-
-    return member_is(site, "role", "standby");
-}
-
 bool cluster_paused(const struct cluster *c)
 {
-    return json_is_true(json_object_get(c->document, "pause"));
+    return c->api.pause;
 }
 
 int64_t cluster_setting(const struct cluster *c, const char *key)
 {
     return dynconf_number(json_object_get(c->state, "config"), key);
-}
-
-bool member_is_leader(const json_t *member)
-{
-    return member_is(member, "role", "leader") || member_is(member, "role", "standby_leader") ||
-           member_is(member, "role", "promoted");
-}
-
-bool member_tag(const json_t *member, const char *tag)
-{
-    return json_is_true(json_object_get(json_object_get(member, "tags"), tag));
-}
-
-bool member_may_lead(const json_t *member)
-{
-    const json_t *priority = json_object_get(json_object_get(member, "tags"), "failover_priority");
-
-    if (json_is_integer(priority) && json_integer_value(priority) <= 0)
-        return false;
-    return !member_tag(member, "nofailover") && !member_is_leader(member) &&
-           strcmp(member_text(member, "role"), "witness") != 0;
-}
-
-bool member_is_ready(const json_t *member)
-{
-    return member_may_lead(member) && strcmp(member_text(member, "state"), "streaming") == 0;
-}
-
-bool member_base(const json_t *member, char ret[URL_LEN])
-{
-    const char *url = member_text(member, "api_url"), *host = strstr(url, "://");
-    size_t len;
-
-    if (host == NULL || (strncmp(url, "http://", 7) != 0 && strncmp(url, "https://", 8) != 0))
-        return false;
-    len = (size_t)(host - url) + 3 + strcspn(host + 3, "/");
-    if (len >= URL_LEN || host[3] == '\0')
-        return false;
-    memcpy(ret, url, len);
-    ret[len] = '\0';
-    return true;
 }
 
 /* ---- requests ---- */
@@ -721,20 +667,20 @@ static bool call_try(const struct cli *cli, const char *base, const char *method
     return cli_call(cli, base, method, path, body, timeout_ms, ret) || ret->sent;
 }
 
-static bool call_any(const struct cli *cli, const struct cluster *c, const json_t *first, const char *method,
+static bool call_any(const struct cli *cli, const struct cluster *c, const struct api_member *first, const char *method,
                      const char *path, const char *body, unsigned timeout_ms, struct http_call *ret)
 {
     char base[URL_LEN];
 
     buf_init(&ret->answer, 0);
-    if (first != NULL && strcmp(member_text(first, "state"), "unreachable") == 0)
+    if (first != NULL && first->state == API_UNREACHABLE)
         first = NULL; /* the others know that it is silent: its turn comes last */
     if (first != NULL && member_base(first, base) &&
         call_try(cli, base, method, path, body, timeout_ms, ret))
         return ret->err == 0;
     if (call_try(cli, c->base, method, path, body, timeout_ms, ret))
         return ret->err == 0;
-    EACH_ITEM(cluster_members(c), member) {
+    EACH_OF(c->api.members, c->api.members_nr, member) {
         if (member != first && member_base(member, base) && strcmp(base, c->base) != 0 &&
             call_try(cli, base, method, path, body, timeout_ms, ret))
             return ret->err == 0;
@@ -742,11 +688,11 @@ static bool call_any(const struct cli *cli, const struct cluster *c, const json_
     return false;
 }
 
-bool cluster_call(const struct cli *cli, const struct cluster *c, const json_t *first,
+bool cluster_call(const struct cli *cli, const struct cluster *c, const struct api_member *first,
                   const char *method, const char *path, const char *body, unsigned timeout_ms,
                   struct http_call *ret)
 {
-    const json_t *own = cli->config->name != NULL ? cluster_member(c, cli->config->name) : NULL;
+    const struct api_member *own = cli->config->name != NULL ? cluster_member(c, cli->config->name) : NULL;
     struct http_call again = {.if_match = ret->if_match};
     bool answered = call_any(cli, c, first, method, path, body, timeout_ms, ret);
     char base[URL_LEN];
@@ -771,7 +717,7 @@ json_t *cli_get_json(const struct cli *cli, const char *base, const char *path)
     return good ? json_loads(buf_cstr(&call.answer), 0, NULL) : NULL;
 }
 
-json_t *member_get_json(const struct cli *cli, const json_t *member, const char *path)
+json_t *member_get_json(const struct cli *cli, const struct api_member *member, const char *path)
 {
     char base[URL_LEN];
 

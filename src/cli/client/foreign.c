@@ -47,6 +47,14 @@ static void probe_prepare(struct probe *probe, const char *base, struct http_cal
     calls[1] = (struct http_call){.url = probe->urls[1]};
 }
 
+/* From the answers to /cluster and /state. */
+static struct cluster_ids ids_of(json_t *const answers[2])
+{
+    document_auto struct api_cluster cluster = api_cluster_take(json_incref(answers[0]));
+
+    return cluster_ids_of_answers(&cluster, answers[1]);
+}
+
 bool foreign_identify(const struct cli *cli, struct http_call calls[2], unsigned timeout_ms)
 {
     struct http_client *anonymous; /* plain HTTP must not get the password */
@@ -68,7 +76,7 @@ bool foreign_identify(const struct cli *cli, struct http_call calls[2], unsigned
     for (int i = 0; i < 2; i++)
         answers[i] = plain[i].err == 0 ? json_loads(buf_cstr(&plain[i].answer), 0, NULL) : NULL;
     ours = cluster_ids_of_host(cli);
-    theirs = cluster_ids_of_answers(answers[0], answers[1]);
+    theirs = ids_of(answers);
     other = cluster_ids_compare(&ours, &theirs) == CLUSTER_OTHER;
     for (int i = 0; i < 2; i++) {
         json_decref(answers[i]);
@@ -96,7 +104,7 @@ static bool probe_finish(struct http_call calls[2], struct cluster_ids *ret, str
         answers[i] = answered && calls[i].status == 200 ? json_loads(buf_cstr(&calls[i].answer), 0, NULL) : NULL;
         http_call_close(&calls[i]);
     }
-    *ret = cluster_ids_of_answers(answers[0], answers[1]);
+    *ret = ids_of(answers);
     json_decref(answers[0]);
     json_decref(answers[1]);
     return answered;
@@ -179,7 +187,7 @@ void foreign_judge(const struct cli *cli, const char *base, const struct cluster
              base, theirs->scope);
 }
 
-void foreign_probe_members(const struct cli *cli, const json_t *members)
+void foreign_probe_members(const struct cli *cli, const struct api_cluster *cluster)
 {
     struct http_call calls[2 * MEMBERS_MAX];
     struct address *suspects[MEMBERS_MAX];
@@ -187,8 +195,8 @@ void foreign_probe_members(const struct cli *cli, const json_t *members)
     char base[URL_LEN];
     size_t n = 0;
 
-    EACH_ITEM(members, member) {
-        if (n == MEMBERS_MAX || !member_is(member, "state", "unreachable") || !member_base(member, base))
+    EACH_OF(cluster->members, cluster->members_nr, member) {
+        if (n == MEMBERS_MAX || member->state != API_UNREACHABLE || !member_base(member, base))
             continue;
         suspects[n] = address_add(cli, base);
         if (suspects[n]->verdict != VERDICT_NONE)
@@ -224,7 +232,7 @@ bool foreign_allows(const struct cli *cli, const char *base, unsigned timeout_ms
     return errmsg_fail(false, call->errmsg, "another cluster answers at %s, so the request was not sent", base);
 }
 
-bool foreign_at_member(const struct cli *cli, const json_t *member)
+bool foreign_at_member(const struct cli *cli, const struct api_member *member)
 {
     struct http_call failure = {0};
     char base[URL_LEN];

@@ -14,11 +14,11 @@ bool foreign_begin(struct cli *cli, const struct cluster_ids *ours);
 /* Judges the node at `base` by its answer, and warns once if it is of another cluster. */
 void foreign_judge(const struct cli *cli, const char *base, const struct cluster_ids *theirs);
 /* Asks briefly at the addresses of the unreachable members that have no verdict yet. */
-void foreign_probe_members(const struct cli *cli, const json_t *members);
+void foreign_probe_members(const struct cli *cli, const struct api_cluster *cluster);
 /* Asks again if `base` has no verdict yet. False, with the error in *call: the request must not be sent. */
 bool foreign_allows(const struct cli *cli, const char *base, unsigned timeout_ms, struct http_call *call);
 /* Whether another cluster answers at this member's address. */
-bool foreign_at_member(const struct cli *cli, const json_t *member);
+bool foreign_at_member(const struct cli *cli, const struct api_member *member);
 /* Whether the node at `base` belongs to another cluster. Returns false also if it does not answer, or serves our
  * database: a cluster that was bootstrapped again on that data has another identity, but `recover` beside it would make
  * a second primary. */

@@ -97,16 +97,16 @@ static bool answers_plain_http(const struct cli *cli, const char *address)
     return call.err == 0 && call.status == 200;
 }
 
-static bool address_server(const struct cli *cli, const json_t *member, struct server *s)
+static bool address_server(const struct cli *cli, const struct api_member *member, struct server *s)
 {
-    const char *host = member_text(member, "host"), *tls = "";
+    const char *host = member->host, *tls = "";
     char base[URL_LEN], api_host[ADDR_LEN];
     unsigned api_port;
 
     if (!member_base(member, base) || address_split(strstr(base, "://") + 3, api_host, &api_port) != 0 ||
         !is_plain_host(host) || !is_plain_host(api_host))
         return false;
-    write_address(s->postgres, host, (unsigned)member_count(member, "port"));
+    write_address(s->postgres, host, (unsigned)member->port);
     write_address(s->api, api_host, api_port);
     if (starts_with(base, "https:") && !answers_plain_http(cli, s->api))
         tls = " check-ssl verify none";
@@ -116,10 +116,10 @@ static bool address_server(const struct cli *cli, const json_t *member, struct s
 
 static int list_servers(const struct cli *cli, const struct cluster *c, struct servers *ret)
 {
-    EACH_ITEM(cluster_members(c), member) {
+    EACH_OF(c->api.members, c->api.members_nr, member) {
         struct server *s = &ret->list[ret->nr];
 
-        if (member_text(member, "host")[0] == '\0' || foreign_at_member(cli, member))
+        if (member->host[0] == '\0' || foreign_at_member(cli, member))
             continue;
         if (ret->nr == MEMBERS_MAX)
             return cli_error(cli, "the cluster reports more than %d members", MEMBERS_MAX);
@@ -127,8 +127,8 @@ static int list_servers(const struct cli *cli, const struct cluster *c, struct s
             return cli_error(cli,
                              "HAProxy needs a host and a port in postgresql.connect_address and "
                              "restapi.connect_address of %s",
-                             member_text(member, "name"));
-        name_server(s, member_text(member, "name"), ++ret->nr);
+                             member->name);
+        name_server(s, member->name, ++ret->nr);
     }
     return ret->nr > 0 ? 0 : cli_error(cli, "Can not find a suitable member");
 }

@@ -1,6 +1,5 @@
 #include "login.h"
 
-#include "pgquorum/base/json.h"
 #include "pgquorum/config/member_login.h"
 #include "pgquorum/pgdata/adopted.h"
 #include "pgquorum/pgdata/pgparse.h"
@@ -18,15 +17,14 @@ static enum session_kind session_kind_of(const struct config *config, const stru
 PGconn *connect_as(const struct config *config, struct login login)
 {
     const struct config_role *role = login.role != NULL ? login.role : &config->postgresql.superuser;
-    const char *host = login.member != NULL ? member_text(login.member, "host") : login.host;
+    const char *host = login.member != NULL ? login.member->host : login.host;
     const char *binding = login.server == SERVER_MEMBER ? member_channel_binding(config, role) : role->channel_binding;
     enum session_kind kind = session_kind_of(config, &login);
     bool pooled = login.server == SERVER_POOLER;
     bool can_bind = !pooled && host[0] != '/' && host[0] != '\0'; /* a Unix socket has no TLS */
     char options[SESSION_OPTIONS_LEN];
     const char *const *words = SQL_WORDS(
-        "host", host, "port",
-        NUMBER_TEXT(login.member != NULL ? member_count(login.member, "port") : (uint64_t)login.port), "dbname",
+        "host", host, "port", NUMBER_TEXT(login.member != NULL ? login.member->port : (uint64_t)login.port), "dbname",
         login.database != NULL ? login.database : config->postgresql.database, "replication",
         kind == SESSION_REPLICATION && !pooled ? "true" : NULL, "user", role->username, "password", role->password,
         "sslmode", role->sslmode, "sslcert", role->sslcert, "sslkey", role->sslkey, "sslpassword", role->sslpassword,

@@ -3,6 +3,7 @@
 #define PGQUORUM_CLI_CLIENT_LOGIN_H
 
 #include "os/blocking_sql.h"
+#include "pgquorum/api/cluster.h"
 #include "pgquorum/config/config.h"
 
 enum server_kind {
@@ -12,8 +13,8 @@ enum server_kind {
 };
 
 struct login {
-    const struct config_role *role; /* NULL: the superuser */
-    const json_t *member;           /* an item of cluster_members. NULL: `host` and `port` */
+    const struct config_role *role;  /* NULL: the superuser */
+    const struct api_member *member; /* NULL: `host` and `port` */
     const char *host;
     int port;
     enum server_kind server;

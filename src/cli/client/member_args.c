@@ -14,8 +14,8 @@ static void suggest(const struct cluster *c, const char *cluster, const char *wo
 
     if (cluster != NULL)
         nearest_offer(&search, cluster);
-    EACH_ITEM(cluster_members(c), member)
-        nearest_offer(&search, member_text(member, "name"));
+    EACH_OF(c->api.members, c->api.members_nr, member)
+        nearest_offer(&search, member->name);
     ret[0] = '\0';
     if (search.best != NULL)
         snprintf(ret, CLI_TEXT_LEN, "; did you mean %s?", search.best);

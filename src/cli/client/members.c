@@ -19,10 +19,10 @@ int role_get(const struct cli *cli, const char *fallback, const char **ret)
                            role);
 }
 
-static bool member_has_role(const json_t *member, const char *role)
+static bool member_has_role(const struct api_member *member, const char *role)
 {
     bool leader = member_is_leader(member);
-    bool standby_leader = strcmp(member_text(member, "role"), "standby_leader") == 0;
+    bool standby_leader = member->role == API_STANDBY_LEADER;
 
     if (strcmp(role, "any") == 0)
         return true;
@@ -35,25 +35,24 @@ static bool member_has_role(const json_t *member, const char *role)
     return !leader;
 }
 
-bool member_given(const struct cli *cli, const json_t *member, unsigned last)
+bool member_given(const struct cli *cli, const struct api_member *member, unsigned last)
 {
     for (unsigned i = 1; i < last; i++)
-        if (strcmp(cli->args.texts[i], member_text(member, "name")) == 0)
+        if (strcmp(cli->args.texts[i], member->name) == 0)
             return true;
     return last <= 1;
 }
 
-int members_select(const struct cli *cli, const struct cluster *c, const char *role, unsigned last, json_t **ret)
+int members_select(const struct cli *cli, const struct cluster *c, const char *role, unsigned last,
+                   struct selection *ret)
 {
-    json_t *selected = json_array();
-
+    *ret = (struct selection){0};
     cluster_print(cli, c, FORMAT_PRETTY, false);
-    EACH_ITEM(cluster_members(c), member) {
+    EACH_OF(c->api.members, c->api.members_nr, member) {
         if (member_has_role(member, role) && member_given(cli, member, last))
-            json_array_append(selected, member);
+            selection_add(ret, member);
     }
-    *ret = selected;
-    if (json_array_size(selected) > 0)
+    if (ret->nr > 0)
         return 0;
     if (last <= 1)
         return cli_error(cli, "%s cluster doesn't have any members", c->name);
@@ -62,23 +61,23 @@ int members_select(const struct cli *cli, const struct cluster *c, const char *r
     return cli_error(cli, "No '%s' among provided members", role);
 }
 
-int members_find(struct cli *cli, const char *role, struct cluster *ret_cluster, json_t **ret)
+int members_find(struct cli *cli, const char *role, struct cluster *ret_cluster, struct selection *ret)
 {
     int rv = cluster_find_members(cli, 0, ret_cluster);
 
     return rv != 0 ? rv : members_select(cli, ret_cluster, role, cli->args.texts_nr, ret);
 }
 
-void members_names(const json_t *members, char *ret, size_t len)
+void members_names(const struct selection *members, char *ret, size_t len)
 {
     ret[0] = '\0';
-    EACH_ITEM(members, member) {
+    EACH_SELECTED(members, member) {
         if (strlen(ret) + NAME_LEN + 2 < len)
-            text_append_item(ret, len, ", ", member_text(member, "name"));
+            text_append_item(ret, len, ", ", member->name);
     }
 }
 
-int members_confirm(const struct cli *cli, const json_t *members, const char *action)
+int members_confirm(const struct cli *cli, const struct selection *members, const char *action)
 {
     char names[MEMBERS_MAX * (NAME_LEN + 2)];
     bool sure;
@@ -93,7 +92,7 @@ int members_confirm(const struct cli *cli, const json_t *members, const char *ac
     return sure ? 0 : cli_error(cli, "Aborted %s", action);
 }
 
-int member_call(const struct cli *cli, const json_t *member, const char *method, const char *path,
+int member_call(const struct cli *cli, const struct api_member *member, const char *method, const char *path,
                 const char *body, unsigned timeout_ms, char *ret_text, size_t len, enum text_code *ret_code)
 {
     call_auto call = {.errmsg = "it has no api_url"};
@@ -112,10 +111,10 @@ int member_call(const struct cli *cli, const json_t *member, const char *method,
     return 0;
 }
 
-bool member_is_asked_for(const struct cli *cli, const json_t *member, const char *role)
+bool member_is_asked_for(const struct cli *cli, const struct api_member *member, const char *role)
 {
     const char *name = cli_text(cli, "member");
 
-    return (name != NULL ? member_is(member, "name", name) : member_has_role(member, role)) &&
-           member_text(member, "host")[0] != '\0' && !foreign_at_member(cli, member);
+    return (name != NULL ? same_text(member->name, name) : member_has_role(member, role)) &&
+           member->host[0] != '\0' && !foreign_at_member(cli, member);
 }

@@ -47,11 +47,11 @@ static const char unlogged_sql[] =
 
 static bool can_move(const struct cluster *c)
 {
-    const json_t *leader = cluster_leader(c);
+    const struct api_member *leader = cluster_leader(c);
 
-    EACH_ITEM(cluster_members(c), member) {
+    EACH_OF(c->api.members, c->api.members_nr, member) {
         if (member != leader && member_may_lead(member))
-            return leader != NULL && !member_is(leader, "role", "standby_leader");
+            return leader != NULL && !member_in_role(leader, API_STANDBY_LEADER);
     }
     return false;
 }
@@ -64,12 +64,12 @@ static const char *const without_spare[] = {"needs_restart", NULL};
 /* Returns a running member on which the slot is in one of these conditions, or NULL. */
 static const char *member_in(const struct cluster *c, const json_t *slot, const char *const *conditions)
 {
-    EACH_ITEM(cluster_members(c), member) {
-        const json_t *on = json_object_get(json_object_get(slot, "members"), member_text(member, "name"));
-        bool runs = member == cluster_leader(c) || member_is(member, "state", "streaming");
+    EACH_OF(c->api.members, c->api.members_nr, member) {
+        const json_t *on = json_object_get(json_object_get(slot, "members"), member->name);
+        bool runs = member == cluster_leader(c) || member->state == API_STREAMING;
 
         if (runs && starts_with_any(member_text(on, "condition"), conditions))
-            return member_text(member, "name");
+            return member->name;
     }
     return NULL;
 }
@@ -77,11 +77,13 @@ static const char *member_in(const struct cluster *c, const json_t *slot, const 
 /* The standbys restart in turn. While one does, the other reports that no standby could stand in for it. */
 static bool restarts_take_turns(const struct cluster *c)
 {
-    static const char *const active[] = {"streaming", "restarting", "starting", NULL};
     unsigned standbys = 0;
 
-    EACH_ITEM(cluster_members(c), member) {
-        standbys += !member_is_leader(member) && text_listed(active, member_text(member, "state"));
+    EACH_OF(c->api.members, c->api.members_nr, member) {
+        bool active =
+            member->state == API_STREAMING || member->state == API_RESTARTING || member->state == API_STARTING;
+
+        standbys += !member_is_leader(member) && active;
     }
     return standbys > 1;
 }
@@ -135,7 +137,7 @@ static void warn_of_slots(const struct cli *cli, const struct cluster *c, bool w
 }
 
 /* Writes each warning to `fd`, with a zero byte at its end. Returns whether every database has answered. */
-static bool find_tables(const struct cli *cli, const json_t *leader, int fd)
+static bool find_tables(const struct cli *cli, const struct api_member *leader, int fd)
 {
     conn_auto *conn = connect_as(cli->config, (struct login){.member = leader});
     result_auto *databases = sql_try(conn, SQL_WORDS(databases_sql));
@@ -164,7 +166,7 @@ static bool find_tables(const struct cli *cli, const json_t *leader, int fd)
 
 /* The logins run in a child process. It can be ended at the deadline whatever it waits for, and it can become the
  * agent's user, while `reboot` must stay root. */
-static bool inspect_tables(const struct cli *cli, const json_t *leader, int fd)
+static bool inspect_tables(const struct cli *cli, const struct api_member *leader, int fd)
 {
     struct wait wait = wait_begin(cli, NULL, INSPECTION_MS, POLL_MS);
     int status = 0;
@@ -190,7 +192,7 @@ static bool inspect_tables(const struct cli *cli, const json_t *leader, int fd)
 }
 
 /* Returns whether the inspection is complete, and sets *ret_found if it has warned of a table. */
-static bool warn_of_tables(const struct cli *cli, const json_t *leader, bool *ret_found)
+static bool warn_of_tables(const struct cli *cli, const struct api_member *leader, bool *ret_found)
 {
     FILE *found = fdopen(memfd_create("unlogged tables", MFD_CLOEXEC), "r");
     char *line = NULL;

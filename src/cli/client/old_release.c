@@ -60,8 +60,8 @@ bool release_check_is_due(const struct cli *cli, const struct cluster *c)
 
     if (text_listed(exempt, cli->verb->name))
         return false;
-    EACH_ITEM(json_object_get(c->document, "members"), member) {
-        if (recorded_release_refused(c->state, member_text(member, "name"), errmsg))
+    EACH_OF(c->api.members, c->api.members_nr, member) {
+        if (recorded_release_refused(c->state, member->name, errmsg))
             return true;
     }
     return false;
@@ -75,10 +75,10 @@ bool cluster_release_refused(const struct cluster *c, const json_t *status, char
         return true;
     if (release_is_upgraded(status_version(status))) /* it admits no old peer */
         return false;
-    EACH_ITEM(json_object_get(c->document, "members"), member) {
-        const char *name = member_text(member, "name");
+    EACH_OF(c->api.members, c->api.members_nr, member) {
+        const char *name = member->name;
 
-        if (same_text(name, status_name(status)) || member_is(member, "state", "unreachable"))
+        if (same_text(name, status_name(status)) || member->state == API_UNREACHABLE)
             continue;
         if (recorded_release_refused(c->state, name, errmsg))
             return true;

@@ -19,9 +19,11 @@ void outdated_say(FILE *out, const struct cluster *c, const char *added, const c
 
 const char *outdated_host(const struct cluster *c, const char *name)
 {
-    const json_t *member = cluster_member(c, name);
+    const struct api_member *member = cluster_member(c, name);
 
-    if (member_is(member, "role", "witness"))
+    if (member == NULL)
+        return name;
+    if (member->role == API_WITNESS)
         return NULL;
-    return member_text(member, "host")[0] != '\0' ? member_text(member, "host") : name;
+    return member->host[0] != '\0' ? member->host : name;
 }

@@ -8,7 +8,6 @@
 #include "pgquorum/base/matched_texts.h"
 #include "pgquorum/http/http_client.h"
 
-#include <assert.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -156,15 +155,15 @@ void request_change(const struct cli *cli, const char *base, struct http_call *c
         buf_printf(&call->answer, "; local agent: %s", why);
 }
 
-void request_each(const struct cli *cli, const json_t *members, const char *method, const char *path, const char *body,
-                  unsigned timeout_ms, struct http_call ret[MEMBERS_MAX])
+void request_each(const struct cli *cli, const struct selection *members, const char *method, const char *path,
+                  const char *body, unsigned timeout_ms, struct http_call ret[MEMBERS_MAX])
 {
     char urls[MEMBERS_MAX][URL_LEN + NAME_LEN], base[URL_LEN], why[ERRMSG_LEN];
     bool by_socket = strcmp(method, "GET") != 0;
-    size_t n = json_array_size(members);
+    size_t n = members->nr;
 
-    assert(n <= MEMBERS_MAX);
-    EACH_ITEM_AT(members, i, member) {
+    for (size_t i = 0; i < n; i++) {
+        const struct api_member *member = members->members[i];
         bool usable = member_base(member, base) && !foreign_at_member(cli, member);
 
         urls[i][0] = '\0'; /* such a call fails, and sends nothing */

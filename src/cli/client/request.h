@@ -19,8 +19,8 @@ void request_run(const struct cli *cli, struct http_call *calls, size_t n, unsig
 
 /* Sends one request that is safe to repeat to all of `members` at once. A POST goes through the local agent if that
  * reaches them all, and else over the network. ret[i] is the call to member i; close each. */
-void request_each(const struct cli *cli, const json_t *members, const char *method, const char *path, const char *body,
-                  unsigned timeout_ms, struct http_call ret[MEMBERS_MAX]);
+void request_each(const struct cli *cli, const struct selection *members, const char *method, const char *path,
+                  const char *body, unsigned timeout_ms, struct http_call ret[MEMBERS_MAX]);
 
 /* cluster_call() for a change, the leader first. False: no answer came, and the error is printed. */
 bool request_order(const struct cli *cli, const struct cluster *c, const char *method, const char *path,

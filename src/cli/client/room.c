@@ -25,12 +25,13 @@ static uint64_t kept_wal_bytes(const struct cluster *c, uint64_t bytes)
     return MIN(bytes >> 20, (uint64_t)mb) << 20;
 }
 
-static bool has_room(const struct cli *cli, const char *member, const char *what, const json_t *disk, uint64_t bytes)
+static bool has_room(const struct cli *cli, const char *member, const char *what, const struct api_disk *disk,
+                     uint64_t bytes)
 {
-    uint64_t free_bytes = member_count(disk, "free_bytes");
-    uint64_t needed = bytes + volume_low_bytes(member_count(disk, "size_bytes"));
+    uint64_t free_bytes = disk->free_bytes;
+    uint64_t needed = bytes + volume_low_bytes(disk->size_bytes);
 
-    if (disk == NULL || free_bytes >= needed)
+    if (!disk->present || free_bytes >= needed)
         return true;
     cli_error(cli,
               "%s has too little room for the %s: %" PRIu64 " MB are free, and %" PRIu64 " MB are needed, with a "
@@ -39,23 +40,37 @@ static bool has_room(const struct cli *cli, const char *member, const char *what
     return false;
 }
 
+static bool member_has_room(const struct cli *cli, const struct api_member *member, uint64_t bytes, uint64_t wal_bytes)
+{
+    const struct api_disk *data = &member->pgquorum.disks.data, *wal = &member->pgquorum.disks.wal;
+    bool may_share_disk = data->size_bytes == wal->size_bytes;
+
+    if (member->role == API_WITNESS)
+        return true;
+    if (!data->present)
+        fprintf(cli->io.err, "Warning: the free space of %s is not known.\n", member->name);
+    return has_room(cli, member->name, "data", data, may_share_disk ? bytes + wal_bytes : bytes) &&
+           has_room(cli, member->name, "WAL", wal, wal_bytes);
+}
+
 int members_need_room(const struct cli *cli, const struct cluster *c, uint64_t bytes)
 {
     uint64_t wal_bytes = kept_wal_bytes(c, bytes);
     int rv = 0;
 
-    EACH_ITEM(cluster_members(c), member) {
-        const json_t *disks = json_object_get(json_object_get(member, "pgquorum"), "disks");
-        const json_t *data = json_object_get(disks, "data"), *wal = json_object_get(disks, "wal");
-        const char *name = member_text(member, "name");
-        bool may_share_disk = member_count(data, "size_bytes") == member_count(wal, "size_bytes");
+    EACH_OF(c->api.members, c->api.members_nr, member) {
+        if (!member_has_room(cli, member, bytes, wal_bytes))
+            rv = 1;
+    }
+    return rv;
+}
 
-        if (member_is(member, "role", "witness"))
-            continue;
-        if (data == NULL)
-            fprintf(cli->io.err, "Warning: the free space of %s is not known.\n", name);
-        if (!has_room(cli, name, "data", data, may_share_disk ? bytes + wal_bytes : bytes) ||
-            !has_room(cli, name, "WAL", wal, wal_bytes))
+int members_check_room(const struct cli *cli, const struct cluster *c)
+{
+    int rv = 0;
+
+    EACH_OF(c->api.members, c->api.members_nr, member) {
+        if (member->pgquorum.disks.present && !member_has_room(cli, member, 0, 0))
             rv = 1;
     }
     return rv;

@@ -43,7 +43,7 @@ int superuser_assume(const struct cli *cli)
 }
 
 /* The session takes the role that initdb made, so that new objects and \password do not go to the agent's role. */
-int superuser_export(const struct cli *cli, const json_t *member)
+int superuser_export(const struct cli *cli, const struct api_member *member)
 {
     static const char role_sql[] = "SELECT format('-c role=%s %s', regexp_replace(rolname, '[\\\\ ]', '\\\\\\&', 'g'),"
                                    " $1::text) FROM pg_roles WHERE oid = 10";
@@ -61,7 +61,7 @@ int superuser_export(const struct cli *cli, const json_t *member)
     role = sql_try(conn, SQL_WORDS(role_sql, given != NULL ? given : ""));
     login = PQntuples(role) == 1 ? PQconninfo(conn) : NULL;
     if (login == NULL)
-        return cli_error(cli, "cannot log in to %s: %s", member_text(member, "name"), PQerrorMessage(conn));
+        return cli_error(cli, "cannot log in to %s: %s", member->name, PQerrorMessage(conn));
     setenv("PGOPTIONS", PQgetvalue(role, 0, 0), 1);
     for (const PQconninfoOption *o = login; o->keyword != NULL; o++) {
         if (o->envvar != NULL && o->val != NULL && !text_listed(left_out, o->keyword))

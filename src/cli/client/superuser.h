@@ -14,7 +14,7 @@ bool superuser_known(const struct cli *cli);
 int superuser_assume(const struct cli *cli);
 /* Calls superuser_assume(), and puts the agent's login to the member into libpq's environment variables, so that the
  * password appears in no command line. */
-int superuser_export(const struct cli *cli, const json_t *member);
+int superuser_export(const struct cli *cli, const struct api_member *member);
 
 enum { CLIENT_PATH_LEN = 2 * BIN_DIR_LEN };
 

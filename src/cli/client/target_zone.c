@@ -30,7 +30,7 @@ static void add_zone(json_t *zones, const char *name)
     json_add_true(zones, printable, true);
 }
 
-static void ask_member(const struct cli *cli, const json_t *member, json_t *zones)
+static void ask_member(const struct cli *cli, const struct api_member *member, json_t *zones)
 {
     conn_auto *conn = connect_as(cli->config, (struct login){.member = member});
     result_auto *rows = sql_try(conn, SQL_WORDS(ZONES_SQL));
@@ -86,7 +86,7 @@ void target_show_in_cluster_zones(const struct cli *cli, const struct cluster *c
     if (!target->zone_assumed)
         return;
     if (superuser_known(cli) && local_enter(cli, &scope)) {
-        if (member_is(cluster_leader(c), "state", "running"))
+        if (member_in_state(cluster_leader(c), API_RUNNING))
             ask_member(cli, cluster_leader(c), zones);
         if (json_object_size(zones) == 0)
             ask_files(pg->data_dir, pg->config_dir, zones);

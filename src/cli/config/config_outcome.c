@@ -30,7 +30,7 @@ static enum result result_of(const json_t *change)
 
 /* Adds a member's result to a change, which keeps only the most severe one. Takes ownership of `detail`. Both `detail`
  * and `member` may be NULL. */
-static void record(json_t *change, enum result result, const json_t *member, json_t *detail)
+static void record(json_t *change, enum result result, const struct api_member *member, json_t *detail)
 {
     if (result > result_of(change)) {
         json_object_set_new(change, "result", json_integer(result));
@@ -38,7 +38,7 @@ static void record(json_t *change, enum result result, const json_t *member, jso
         json_object_set_new(change, "members", json_array());
     }
     if (result == result_of(change) && member != NULL)
-        json_array_append(json_object_get(change, "members"), (json_t *)member);
+        json_array_append_new(json_object_get(change, "members"), json_string(member->name));
     json_decref(detail);
 }
 
@@ -123,7 +123,7 @@ static bool unknown_to_extension(const json_t *contexts, const char *name)
     return false;
 }
 
-static void take_report(json_t *change, const json_t *member, const json_t *report)
+static void take_report(json_t *change, const struct api_member *member, const json_t *report)
 {
     const json_t *contexts = json_object_get(report, "contexts");
     const char *name = member_text(change, "name");
@@ -154,30 +154,29 @@ static bool concerns_members(const struct config_outcome *outcome, bool unknown_
     return false;
 }
 
-static bool can_be_asked(struct config_outcome *outcome, const json_t *member)
+static bool can_be_asked(struct config_outcome *outcome, const struct api_member *member)
 {
-    const char *state = member_text(member, "state");
-
-    if (member_is(member, "role", "witness"))
+    if (member->role == API_WITNESS)
         return false;
-    if (strcmp(state, "running") == 0 || strcmp(state, "streaming") == 0 || strcmp(state, "in archive recovery") == 0)
+    if (member_is_up(member))
         return true;
-    note(outcome, json_sprintf("not checked on %s: it is %s", member_text(member, "name"), state));
+    note(outcome, json_sprintf("not checked on %s: it is %s", member->name, member->state_text));
     return false;
 }
 
-static json_t *members_to_ask(struct config_outcome *outcome)
+static struct selection members_to_ask(struct config_outcome *outcome)
 {
-    json_t *members = json_array();
+    struct selection members = {0};
 
-    EACH_ITEM(cluster_members(outcome->cluster), member) {
-        if (json_array_size(members) < MEMBERS_MAX && can_be_asked(outcome, member))
-            json_array_append(members, member);
+    EACH_OF(outcome->cluster->api.members, outcome->cluster->api.members_nr, member) {
+        if (members.nr < MEMBERS_MAX && can_be_asked(outcome, member))
+            selection_add(&members, member);
     }
     return members;
 }
 
-static void check_again(const struct cli *cli, const json_t *member, const char *body, struct http_call *call)
+static void check_again(const struct cli *cli, const struct api_member *member, const char *body,
+                        struct http_call *call)
 {
     char base[URL_LEN];
 
@@ -188,9 +187,10 @@ static void check_again(const struct cli *cli, const json_t *member, const char 
 }
 
 /* `call` has gone to all members at once. It is repeated if it was not delivered. */
-static json_t *check_on(struct config_outcome *outcome, const json_t *member, const char *body, struct http_call *call)
+static json_t *check_on(struct config_outcome *outcome, const struct api_member *member, const char *body,
+                        struct http_call *call)
 {
-    struct wait wait = wait_begin(outcome->cli, member_text(member, "name"), MEMBER_WAIT_MS, POLL_MS);
+    struct wait wait = wait_begin(outcome->cli, member->name, MEMBER_WAIT_MS, POLL_MS);
     const char *text;
     json_t *report;
     int status;
@@ -208,7 +208,7 @@ static json_t *check_on(struct config_outcome *outcome, const json_t *member, co
     if (outcome->invalid) {
         note(outcome, json_sprintf("refused: %s", outcome->rejection));
     } else if (report == NULL) {
-        note(outcome, json_sprintf("not checked on %s: %.*s", member_text(member, "name"), REASON_LEN, text));
+        note(outcome, json_sprintf("not checked on %s: %.*s", member->name, REASON_LEN, text));
     }
     return report;
 }
@@ -216,13 +216,14 @@ static json_t *check_on(struct config_outcome *outcome, const json_t *member, co
 /* Returns the contexts of PostgreSQL's parameters, or NULL if no member has given a verdict. */
 static json_t *check_on_members(struct config_outcome *outcome, const json_t *after)
 {
-    json_auto_t *members = members_to_ask(outcome);
+    struct selection members = members_to_ask(outcome);
     text_auto *body = json_dumps(after, JSON_COMPACT);
     struct http_call calls[MEMBERS_MAX];
     json_t *contexts = NULL;
 
-    request_each(outcome->cli, members, "POST", "/check-config", body, CHECK_MS, calls);
-    EACH_ITEM_AT(members, i, member) {
+    request_each(outcome->cli, &members, "POST", "/check-config", body, CHECK_MS, calls);
+    for (size_t i = 0; i < members.nr; i++) {
+        const struct api_member *member = members.members[i];
         json_auto_t *report = outcome->invalid ? NULL : check_on(outcome, member, body, &calls[i]);
 
         http_call_close(&calls[i]);
@@ -255,20 +256,21 @@ void config_outcome_predict(struct config_outcome *outcome, const struct cli *cl
     }
 }
 
-static void note_unconfirmed(struct config_outcome *outcome, const json_t *member)
+static void note_unconfirmed(struct config_outcome *outcome, const struct api_member *member)
 {
-    note(outcome, json_sprintf("not confirmed by %s: `pgquorum list` shows its result", member_text(member, "name")));
+    note(outcome, json_sprintf("not confirmed by %s: `pgquorum list` shows its result", member->name));
 }
 
 /* Asks the members in `waiting`, and removes those that have loaded the version or do not answer. */
-static void poll_members(struct config_outcome *outcome, json_t *waiting, uint64_t version, json_t *reports)
+static void poll_members(struct config_outcome *outcome, struct selection *waiting, uint64_t version, json_t *reports)
 {
-    json_auto_t *asked = json_copy(waiting);
+    struct selection asked = *waiting;
     struct http_call calls[MEMBERS_MAX];
 
-    request_each(outcome->cli, asked, "GET", "/config-status", NULL, CLI_CALL_MS, calls);
-    json_array_clear(waiting);
-    EACH_ITEM_AT(asked, i, member) {
+    request_each(outcome->cli, &asked, "GET", "/config-status", NULL, CLI_CALL_MS, calls);
+    waiting->nr = 0;
+    for (size_t i = 0; i < asked.nr; i++) {
+        const struct api_member *member = asked.members[i];
         bool answered = calls[i].err == 0 && calls[i].status == 200;
         json_auto_t *report = answered ? json_from_text(buf_cstr(&calls[i].answer)) : NULL;
 
@@ -276,9 +278,9 @@ static void poll_members(struct config_outcome *outcome, json_t *waiting, uint64
         if (report == NULL)
             note_unconfirmed(outcome, member);
         else if (member_flag(report, "loaded") && member_count(report, "version") >= version)
-            json_object_set(reports, member_text(member, "name"), report);
+            json_object_set(reports, member->name, report);
         else
-            json_array_append(waiting, member);
+            selection_add(waiting, member);
     }
 }
 
@@ -286,13 +288,13 @@ static void poll_members(struct config_outcome *outcome, json_t *waiting, uint64
 static json_t *await_loaded(struct config_outcome *outcome, uint64_t version)
 {
     struct wait wait = wait_begin(outcome->cli, "the members to load the change", MEMBER_WAIT_MS, LOADED_POLL_MS);
-    json_auto_t *waiting = members_to_ask(outcome);
+    struct selection waiting = members_to_ask(outcome);
     json_t *reports = json_object();
 
     do {
-        poll_members(outcome, waiting, version, reports);
-    } while (json_array_size(waiting) > 0 && wait_again(&wait));
-    EACH_ITEM(waiting, member)
+        poll_members(outcome, &waiting, version, reports);
+    } while (waiting.nr > 0 && wait_again(&wait));
+    EACH_SELECTED(&waiting, member)
         note_unconfirmed(outcome, member);
     return reports;
 }
@@ -309,9 +311,9 @@ void config_outcome_confirm(struct config_outcome *outcome, uint64_t version)
         if (result_of(change) != RESULT_UNKNOWN && json_object_get(change, "name") != NULL)
             json_object_del(change, "result");
     }
-    EACH_ITEM(cluster_members(outcome->cluster), member) {
+    EACH_OF(outcome->cluster->api.members, outcome->cluster->api.members_nr, member) {
         EACH_ITEM(outcome->changes, change)
-            take_report(change, member, json_object_get(reports, member_text(member, "name")));
+            take_report(change, member, json_object_get(reports, member->name));
     }
 }
 
@@ -353,8 +355,10 @@ void config_outcome_print(const struct config_outcome *outcome, bool stored, boo
 
         if (result_of(change) == RESULT_APPLIED && (problems_only || outcome->invalid))
             continue;
-        if (result_of(change) != RESULT_APPLIED)
-            members_names(json_object_get(change, "members"), names, sizeof(names));
+        if (result_of(change) != RESULT_APPLIED) {
+            EACH_ITEM(json_object_get(change, "members"), name)
+                text_append_item(names, sizeof(names), ", ", json_string_value(name));
+        }
         cli_say(outcome->cli, "  %s: %s%s%s%s%s", label(outcome, change, stored), member_text(change, "path"),
                 names[0] != '\0' ? " on " : "", names, result_of(change) != RESULT_APPLIED && detail[0] ? ": " : "",
                 result_of(change) != RESULT_APPLIED ? detail : "");
@@ -377,8 +381,8 @@ void config_outcome_record(const struct config_outcome *outcome, bool stored)
 
         if (result_of(change) == RESULT_APPLIED && outcome->invalid)
             json_add_text(row, "result", "not checked");
-        EACH_ITEM(json_object_get(change, "members"), member)
-            json_array_append(names, json_object_get(member, "name"));
+        EACH_ITEM(json_object_get(change, "members"), name)
+            json_array_append(names, name);
         json_add_text(row, "detail", detail);
         json_array_append_new(result_list(cli, "settings"), row);
         if (result_of(change) == RESULT_REFUSED && !cli_flag(cli, "no-check"))

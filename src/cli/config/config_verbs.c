@@ -74,7 +74,7 @@ static int edit_open(struct edit *e, bool named)
     if (rv != 0)
         return rv;
     cluster_say_quorum(cli, &e->cluster);
-    if (json_object_get(e->cluster.document, "scope") != NULL && /* else they are another cluster's nodes */
+    if (e->cluster.api.scope[0] != '\0' && /* else they are another cluster's nodes */
         !config_get(cli, &e->cluster, NULL, &e->read, &e->old))
         return 1;
     if (e->old == NULL)

@@ -22,56 +22,47 @@ struct request {
     const char *site; /* NULL: all members */
     bool force;
     struct vip_address parsed;
-    char host[VIP_TEXT_LEN];   /* the address without its prefix length; "" to remove it */
-    char wanted[VIP_TEXT_LEN]; /* with it, as the members report it; likewise */
-    json_t *members;           /* the database hosts that are concerned, the leader first */
-    json_t *before, *after;    /* the section of the dynamic configuration */
+    char host[VIP_TEXT_LEN];    /* the address without its prefix length; "" to remove it */
+    char wanted[VIP_TEXT_LEN];  /* with it, as the members report it; likewise */
+    struct api_cluster cluster; /* a copy of it before the change */
+    struct selection members;   /* its database hosts that are concerned, the leader first */
+    json_t *before, *after;     /* the section of the dynamic configuration */
 };
 
 static void request_close(struct request *r)
 {
-    json_decref(r->members);
+    json_document_close(&r->cluster);
     json_decref(r->before);
     json_decref(r->after);
 }
 
-static const char *vip_text(const json_t *member, const char *key)
+static void record_member(const struct cli *cli, const struct api_member *member, bool answers)
 {
-    return member_text(json_object_get(member, "vip"), key);
-}
-
-static bool holds_vip(const json_t *member)
-{
-    return member_flag(json_object_get(member, "vip"), "held");
-}
-
-static void record_member(const struct cli *cli, const json_t *member, bool answers)
-{
-    json_t *row = json_pack("{s:s, s:b}", "name", member_text(member, "name"), "answers", answers);
+    json_t *row = json_pack("{s:s, s:b}", "name", member->name, "answers", answers);
 
     if (answers) {
-        json_add(row, "held", json_boolean(holds_vip(member)));
-        json_add_text(row, "address", vip_text(member, "address"));
-        json_add_text(row, "interface", vip_text(member, "interface"));
-        json_add_text(row, "error", vip_text(member, "error"));
+        json_add(row, "held", json_boolean(member->vip.held));
+        json_add_text(row, "address", member->vip.address);
+        json_add_text(row, "interface", member->vip.interface);
+        json_add_text(row, "error", member->vip.error);
     }
     json_array_append_new(result_list(cli, "members"), row);
 }
 
-static void print_member(const struct cli *cli, const json_t *member)
+static void print_member(const struct cli *cli, const struct api_member *member)
 {
-    const char *name = member_text(member, "name"), *address = vip_text(member, "address");
+    const char *name = member->name, *address = member->vip.address;
 
-    record_member(cli, member, !member_is(member, "state", "unreachable"));
-    if (member_is(member, "state", "unreachable"))
+    record_member(cli, member, member->state != API_UNREACHABLE);
+    if (member->state == API_UNREACHABLE)
         cli_say(cli, "  %s does not answer", name);
     else if (address[0] == '\0')
         cli_say(cli, "  %s has no virtual IP", name);
-    else if (vip_text(member, "error")[0] != '\0')
-        cli_say(cli, "  %s cannot use the virtual IP: %s", name, vip_text(member, "error"));
+    else if (member->vip.error[0] != '\0')
+        cli_say(cli, "  %s cannot use the virtual IP: %s", name, member->vip.error);
     else
-        cli_say(cli, "  %s %s %s on %s", name, holds_vip(member) ? "has" : "is ready to take", address,
-                vip_text(member, "interface"));
+        cli_say(cli, "  %s %s %s on %s", name, member->vip.held ? "has" : "is ready to take", address,
+                member->vip.interface);
 }
 
 static int show(struct cli *cli)
@@ -82,8 +73,8 @@ static int show(struct cli *cli)
     if (rv != 0)
         return rv;
     cluster_say_quorum(cli, &c);
-    EACH_ITEM(cluster_members(&c), member) {
-        if (!member_is(member, "role", "witness"))
+    EACH_OF(c.api.members, c.api.members_nr, member) {
+        if (member->role != API_WITNESS)
             print_member(cli, member);
     }
     return 0;
@@ -93,19 +84,20 @@ static int show(struct cli *cli)
 
 static int choose_members(const struct cli *cli, const struct cluster *c, struct request *r)
 {
-    EACH_ITEM(cluster_members(c), member) {
-        const char *name = member_text(member, "name"), *site = member_text(member, "site");
-        const json_t *other = json_array_get(r->members, 0);
+    r->cluster = api_cluster_take(api_cluster_json(&c->api));
+    EACH_OF(r->cluster.members, r->cluster.members_nr, member) {
+        const char *name = member->name, *site = member->site;
+        const struct api_member *other = r->members.nr > 0 ? r->members.members[0] : NULL;
 
-        if (member_is(member, "role", "witness") || (r->site != NULL && !same_text(site, r->site)))
+        if (member->role == API_WITNESS || (r->site != NULL && !same_text(site, r->site)))
             continue;
-        if (other != NULL && r->host[0] != '\0' && !same_text(member_text(other, "site"), site)) {
+        if (other != NULL && r->host[0] != '\0' && !same_text(other->site, site)) {
             return cli_usage_error(cli,
                                    "%s and %s are in different sites, and each site has its own virtual IP; add "
                                    "--site NAME",
-                                   member_text(other, "name"), name);
+                                   other->name, name);
         }
-        json_array_insert(r->members, member_is_leader(member) ? 0 : json_array_size(r->members), member);
+        selection_insert(&r->members, member_is_leader(member) ? 0 : r->members.nr, member);
     }
     return 0;
 }
@@ -116,15 +108,15 @@ static int check_address(const struct cli *cli, const struct cluster *c, const s
     bool ours = false;
     uint64_t port = 0;
 
-    EACH_ITEM(cluster_members(c), member) {
-        const char *name = member_text(member, "name"), *address = vip_text(member, "address");
+    EACH_OF(c->api.members, c->api.members_nr, member) {
+        const char *name = member->name, *address = member->vip.address;
 
-        if (member_is(member, "host", r->host))
+        if (same_text(member->host, r->host))
             return cli_error(cli, "%s is the address of %s; choose an unused one", r->host, name);
         ours = ours || (starts_with(address, r->host) && address[strlen(r->host)] == '/');
     }
-    EACH_ITEM(r->members, member) {
-        uint64_t own = member_count(member, "port");
+    EACH_SELECTED(&r->members, member) {
+        uint64_t own = member->port;
 
         if (own != 0 && port != 0 && own != port)
             return cli_error(cli, "a virtual IP needs the same PostgreSQL port on every host; see `pgquorum list`");
@@ -144,8 +136,8 @@ static int confirm_loss(const struct cli *cli, const struct request *r)
     bool sure = r->force;
     int rv = 0;
 
-    EACH_ITEM(r->members, member) {
-        const char *address = vip_text(member, "address");
+    EACH_SELECTED(&r->members, member) {
+        const char *address = member->vip.address;
 
         if (address[0] == '\0' || same_text(address, r->wanted))
             continue;
@@ -172,8 +164,8 @@ static json_t *new_section(const struct request *r)
         json_object_set_new(sites, r->site, json_string(entry));
     } else {
         json_object_set_new(section, "address", json_string(entry));
-        EACH_ITEM(r->members, member)
-            json_object_del(sites, member_text(member, "site"));
+        EACH_SELECTED(&r->members, member)
+            json_object_del(sites, member->site);
     }
     if (json_object_size(sites) > 0)
         json_object_set(section, "sites", sites);
@@ -216,39 +208,40 @@ static int withdraw(const struct cli *cli, const struct cluster *c, json_t *conf
 }
 
 /* A leader that finds the new address in use keeps the former one, and reports the new one as "taken". */
-static bool has_failed(const struct request *r, const json_t *member)
+static bool has_failed(const struct request *r, const struct api_member *member)
 {
-    const char *error = vip_text(member, "error"), *taken = vip_text(member, "taken");
+    const char *error = member->vip.error, *taken = member->vip.taken;
 
     if (taken[0] != '\0' && same_text(taken, r->host))
         return true;
-    return error[0] != '\0' && same_text(vip_text(member, "address"), r->wanted);
+    return error[0] != '\0' && same_text(member->vip.address, r->wanted);
 }
 
-static bool has_succeeded(const struct request *r, const json_t *member)
+static bool has_succeeded(const struct request *r, const struct api_member *member)
 {
-    bool serves = member_is_leader(member) && member_is(member, "state", "running");
+    bool serves = member_is_leader(member) && member->state == API_RUNNING;
 
-    if (!same_text(vip_text(member, "address"), r->wanted))
+    if (!same_text(member->vip.address, r->wanted))
         return false;
-    return r->wanted[0] == '\0' || (vip_text(member, "interface")[0] != '\0' && holds_vip(member) == serves);
+    return r->wanted[0] == '\0' || (member->vip.interface[0] != '\0' && member->vip.held == serves);
 }
 
-/* Returns the member's own row of /cluster once that shows a result, or NULL. */
-static json_t *await_result(const struct cli *cli, const struct request *r, const json_t *member)
+/* Returns the member's own row of /cluster once that shows a result, or NULL. The row belongs to *seen. */
+static const struct api_member *await_result(const struct cli *cli, const struct request *r,
+                                             const struct api_member *member, struct api_cluster *seen)
 {
-    struct wait wait = wait_begin(cli, member_text(member, "name"), MEMBER_WAIT_MS, POLL_MS);
+    struct wait wait = wait_begin(cli, member->name, MEMBER_WAIT_MS, POLL_MS);
 
-    if (member_is(member, "state", "unreachable"))
+    if (member->state == API_UNREACHABLE)
         return NULL;
     do {
-        cluster_auto seen = {.document = member_get_json(cli, member, "/cluster")};
-        const json_t *own = cluster_member(&seen, member_text(member, "name"));
+        const struct api_member *own;
 
-        if (own == NULL)
-            break;
-        if (has_failed(r, own) || has_succeeded(r, own))
-            return json_deep_copy(own);
+        json_document_close(seen);
+        *seen = api_cluster_take(member_get_json(cli, member, "/cluster"));
+        own = members_named(seen, member->name);
+        if (own == NULL || has_failed(r, own) || has_succeeded(r, own))
+            return own;
     } while (wait_again(&wait));
     return NULL;
 }
@@ -256,19 +249,19 @@ static json_t *await_result(const struct cli *cli, const struct request *r, cons
 /* Prints the members' results. Returns false at the first that cannot use the address. */
 static bool follow_members(const struct cli *cli, const struct request *r)
 {
-    EACH_ITEM(r->members, member) {
-        json_auto_t *result = await_result(cli, r, member);
+    EACH_SELECTED(&r->members, member) {
+        document_auto struct api_cluster seen = {0};
+        const struct api_member *result = await_result(cli, r, member, &seen);
 
         if (result == NULL) {
-            cli_say(cli, "  " NOT_CONFIRMED, member_text(member, "name"));
-            result_warn(cli, NOT_CONFIRMED, member_text(member, "name"));
+            cli_say(cli, "  " NOT_CONFIRMED, member->name);
+            result_warn(cli, NOT_CONFIRMED, member->name);
             record_member(cli, member, false);
             continue;
         }
         print_member(cli, result);
         if (has_failed(r, result)) {
-            result_fail(cli, "%s cannot use the virtual IP: %s", member_text(member, "name"),
-                        vip_text(result, "error"));
+            result_fail(cli, "%s cannot use the virtual IP: %s", member->name, result->vip.error);
             return false;
         }
     }
@@ -282,7 +275,7 @@ static int change(struct cli *cli, struct request *r)
     if (rv != 0)
         return rv;
     if (follow_members(cli, r)) {
-        if (json_array_size(r->members) == 0)
+        if (r->members.nr == 0)
             cli_say(cli, "The site %s has no database host yet. The setting applies to those that join it.", r->site);
         else if (r->host[0] != '\0')
             cli_say(cli, "For a connection string, run: pgquorum dsn -f uri --via vip");
@@ -299,8 +292,8 @@ static int change(struct cli *cli, struct request *r)
 
 int vip_verb(struct cli *cli)
 {
-    __attribute__((cleanup(request_close))) struct request r = {
-        .site = cli_text(cli, "site"), .force = cli_flag(cli, "force"), .members = json_array()};
+    __attribute__((cleanup(request_close))) struct request r = {.site = cli_text(cli, "site"),
+                                                                .force = cli_flag(cli, "force")};
     const struct cli_args *args = &cli->args;
     json_auto_t *quoted = json_string(r.site); /* NULL unless it is UTF-8 */
     const char *expected;

@@ -37,11 +37,11 @@ bool container_held(const struct cli *cli, bool wait)
 static const char *obstacle(const struct cli *cli)
 {
     char errmsg[ERRMSG_LEN];
-    json_auto_t *cluster = request_local(cli, "GET", "/cluster", NULL, errmsg);
+    document_auto struct api_cluster cluster = api_cluster_take(request_local(cli, "GET", "/cluster", NULL, errmsg));
     json_auto_t *primary = request_local(cli, "GET", "/primary", NULL, errmsg);
-    const char *why = cluster == NULL ? "this member's agent does not answer; try again, or restart it" : NULL;
+    const char *why = !cluster.present ? "this member's agent does not answer; try again, or restart it" : NULL;
 
-    if (member_flag(cluster, "quorum"))
+    if (cluster.quorum.value)
         why = "this member is part of a majority, so it needs no repair";
     else if (primary != NULL)
         why = "this member accepts writes, as a primary does in pause; restart its container first, which ends that";

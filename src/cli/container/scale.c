@@ -64,9 +64,9 @@ static int open_client(struct container *c, char file[FD_PATH_LEN], struct buf *
     return cli_open(cli);
 }
 
-static bool is_listed(const struct scaling *s, const json_t *member)
+static bool is_listed(const struct scaling *s, const char *name)
 {
-    return json_object_get(s->listed, member_text(member, "name")) != NULL;
+    return json_object_get(s->listed, name) != NULL;
 }
 
 /* Sends a change, and takes ownership of `body`. The next round sees the effect, or repeats the request. */
@@ -92,7 +92,7 @@ static json_t *returning_ids(const struct scaling *s, const struct cluster *c)
     json_t *ids = NULL;
 
     EACH_ITEM(json_object_get(c->state, "removed"), record) {
-        if (!is_listed(s, record) || cluster_member(c, member_text(record, "name")) != NULL)
+        if (!is_listed(s, member_text(record, "name")) || cluster_member(c, member_text(record, "name")) != NULL)
             continue;
         ids = ids != NULL ? ids : json_array();
         json_array_append(ids, json_object_get(record, "node_id"));
@@ -100,23 +100,23 @@ static json_t *returning_ids(const struct scaling *s, const struct cluster *c)
     return ids;
 }
 
-static int remove_next(struct scaling *s, const struct cluster *c, const json_t *leaving)
+static int remove_next(struct scaling *s, const struct cluster *c, const struct selection *leaving)
 {
-    const json_t *leader = cluster_leader(c), *successors[MEMBERS_MAX];
+    const struct api_member *leader = cluster_leader(c), *successors[MEMBERS_MAX];
     size_t staying = 0, running = 0, successors_nr = 0;
     char path[sizeof("/members/") + NAME_LEN], names[CLI_TEXT_LEN];
     bool leaves;
 
-    EACH_ITEM(cluster_members(c), member) {
-        staying += is_listed(s, member);
-        running += is_listed(s, member) && (member_is(member, "state", "streaming") || member == leader);
-        if (is_listed(s, member) && member_is_ready(member) && successors_nr < MEMBERS_MAX)
+    EACH_OF(c->api.members, c->api.members_nr, member) {
+        staying += is_listed(s, member->name);
+        running += is_listed(s, member->name) && (member->state == API_STREAMING || member == leader);
+        if (is_listed(s, member->name) && member_is_ready(member) && successors_nr < MEMBERS_MAX)
             successors[successors_nr++] = member;
     }
     members_names(leaving, names, sizeof(names));
     if (staying == 0)
         return cli_error(s->cli, "nothing was changed: PGQUORUM_MEMBERS lists none of the members (%s)", names);
-    leaves = leader != NULL && !is_listed(s, leader);
+    leaves = leader != NULL && !is_listed(s, leader->name);
     if (leaves && !s->warned)
         move_losses_warn(s->cli, c);
     s->warned = s->warned || leaves;
@@ -129,20 +129,19 @@ static int remove_next(struct scaling *s, const struct cluster *c, const json_t 
         return UNFINISHED;
     if (leaves) {
         return request(s, c, "POST", "/switchover",
-                       json_pack("{s:s, s:s}", "leader", member_text(leader, "name"), "candidate",
-                                 member_text(successors[s->switchovers++ % successors_nr], "name")));
+                       json_pack("{s:s, s:s}", "leader", member_name(leader), "candidate",
+                                 successors[s->switchovers++ % successors_nr]->name));
     }
-    snprintf(path, sizeof(path), "/members/%s", member_text(json_array_get(leaving, 0), "name"));
+    snprintf(path, sizeof(path), "/members/%s", leaving->members[0]->name);
     return request(s, c, "DELETE", path, NULL);
 }
 
 static int await_votes(struct scaling *s, const struct cluster *c)
 {
-    EACH_ITEM(json_object_get(c->document, "voters"), voter) {
-        if (json_object_get(s->listed, json_string_value(voter)) != NULL)
+    EACH_OF(c->api.voters, c->api.voters_nr, voter) {
+        if (is_listed(s, *voter))
             continue;
-        snprintf(s->waiting, sizeof(s->waiting), "The vote of %s still counts. %s", json_string_value(voter),
-                 member_text(c->document, "membership"));
+        snprintf(s->waiting, sizeof(s->waiting), "The vote of %s still counts. %s", *voter, c->api.membership);
         return UNFINISHED;
     }
     return 0;
@@ -155,7 +154,7 @@ static int await_may_stop(struct scaling *s, const struct cluster *c)
     call_auto call = {0};
     const char *why = call.errmsg;
 
-    if (json_array_size(json_object_get(c->document, "voters")) < 3)
+    if (c->api.voters_nr < 3)
         return 0;
     if (cli_call(s->cli, c->base, "GET", "/may-stop", NULL, CLI_CALL_MS, &call))
         why = buf_cstr(&call.answer);
@@ -167,17 +166,18 @@ static int await_may_stop(struct scaling *s, const struct cluster *c)
 static int step(struct scaling *s, const struct cluster *c)
 {
     json_t *stored = json_given(json_object_get(c->state, "config"), RETURNING_KEY);
-    json_auto_t *ids = returning_ids(s, c), *leaving = json_array();
+    json_auto_t *ids = returning_ids(s, c);
+    struct selection leaving = {0};
     int rv;
 
-    EACH_ITEM(cluster_members(c), member) {
-        if (!is_listed(s, member))
-            json_array_append(leaving, member);
+    EACH_OF(c->api.members, c->api.members_nr, member) {
+        if (!is_listed(s, member->name))
+            selection_add(&leaving, member);
     }
     if (ids != stored && !json_equal(ids, stored))
         rv = request(s, c, "PATCH", "/config", json_pack("{s:O?}", RETURNING_KEY, ids));
     else
-        rv = json_array_size(leaving) > 0 ? remove_next(s, c, leaving) : await_votes(s, c);
+        rv = leaving.nr > 0 ? remove_next(s, c, &leaving) : await_votes(s, c);
     if (rv == 0 && cli_flag(s->cli, "before-update"))
         rv = await_may_stop(s, c);
     return rv;

@@ -35,9 +35,9 @@ static bool changes_authority(const json_t *former, const json_t *list)
 }
 
 /* Whether a member's next certificate lacks a name by which clients can verify it today. */
-static bool loses_name(const json_t *member, const json_t *former, const json_t *list)
+static bool loses_name(const struct api_member *member, const json_t *former, const json_t *list)
 {
-    const char *name = member_text(member, "name"), *host = member_text(member, "host");
+    const char *name = member->name, *host = member->host;
     const json_t *before = installed_for(former, name, host), *after = installed_for(list, name, host);
 
     if (host[0] == '\0' || before == after)
@@ -54,7 +54,7 @@ static bool loses_name(const json_t *member, const json_t *former, const json_t 
 
 static bool changes_names(const struct cluster *c, const json_t *former, const json_t *list)
 {
-    EACH_ITEM(cluster_members(c), member) {
+    EACH_OF(c->api.members, c->api.members_nr, member) {
         if (loses_name(member, former, list))
             return true;
     }
@@ -70,7 +70,8 @@ static void add_roots(struct buf *pem, const json_t *list)
 }
 
 /* The agent's user names these files and owns their directory, so root uses them with that user's permissions. */
-static int write_both(const struct cli *cli, const json_t *former, const json_t *list, char ret_path[PG_PATH_LEN])
+static int write_both(const struct cli *cli, const json_t *former, const json_t *list,
+                      char ret_path[PG_PATH_LEN])
 {
     json_auto_t *document = managed_without_installed(cli->config);
     const char *own_path = document_text(document, REPLICATION_KEY("sslrootcert"));

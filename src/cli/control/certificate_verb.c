@@ -32,7 +32,7 @@ enum { ANSWER_S = 3, POLL_MS = 100, WAIT_MS = 60000 };
 
 /* certificate_describe() of what the member presents at this port; NULL if it does not answer with TLS.
  * *ret_broken: the server itself has ended the handshake, as it does if it cannot use its key. */
-static json_t *presented(const json_t *member, int port, bool *ret_broken)
+static json_t *presented(const struct api_member *member, int port, bool *ret_broken)
 {
     static const unsigned char ssl_request[] = {0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f};
     char address[ADDR_LEN], errmsg[ERRMSG_LEN], answer = 0;
@@ -41,8 +41,8 @@ static json_t *presented(const json_t *member, int port, bool *ret_broken)
     json_t *found = NULL;
     fd_auto fd = -1;
 
-    join_address(member_text(member, "host"), (unsigned)port, address);
-    if (!member_is(member, "state", "unreachable"))
+    join_address(member->host, (unsigned)port, address);
+    if (member->state != API_UNREACHABLE)
         fd = tcp_connect(address, errmsg);
     if (fd >= 0 && fcntl(fd, F_SETFL, 0) == 0 &&
         setsockopt(fd, SOL_SOCKET, SO_RCVTIMEO, &(struct timeval){.tv_sec = ANSWER_S}, sizeof(struct timeval)) == 0 &&
@@ -58,11 +58,11 @@ static json_t *presented(const json_t *member, int port, bool *ret_broken)
     return found;
 }
 
-static json_t *entry_for(const json_t *list, const json_t *member)
+static json_t *entry_for(const json_t *list, const struct api_member *member)
 {
-    const char *host = member_text(member, "host");
+    const char *host = member->host;
 
-    return host[0] != '\0' ? installed_for(list, member_text(member, "name"), host) : NULL;
+    return host[0] != '\0' ? installed_for(list, member->name, host) : NULL;
 }
 
 /* An entry's PEM text begins with the server's own certificate, which is all that `found` has. */
@@ -81,10 +81,10 @@ struct change {
     char failure[ERRMSG_LEN]; /* of a handshake; "" none */
 };
 
-static void observe_server(struct change *change, const json_t *member, bool pooler)
+static void observe_server(struct change *change, const struct api_member *member, bool pooler)
 {
-    const char *name = member_text(member, "name"), *server = pooler ? "PgBouncer" : "PostgreSQL";
-    int port = pooler ? pooler_port(member) : (int)member_count(member, "port");
+    const char *name = member->name, *server = pooler ? "PgBouncer" : "PostgreSQL";
+    int port = pooler ? pooler_port(member) : (int)member->port;
     const json_t *wanted = entry_for(change->list, member);
     json_auto_t *found = NULL;
     bool broken;      /* the server has ended the TLS handshake */
@@ -99,7 +99,7 @@ static void observe_server(struct change *change, const json_t *member, bool poo
     if (pooler)
         must_change = found != NULL && change->cli->config->pgbouncer.manage_access;
     else
-        must_change = member_is(member, "state", "running") || member_is(member, "state", "streaming");
+        must_change = member->state == API_RUNNING || member->state == API_STREAMING;
     if (wanted != NULL) {
         changed = is_presented(wanted, found);
     } else {
@@ -124,7 +124,7 @@ static void observe(struct change *change)
     json_array_clear(change->servers);
     change->late = NULL;
     change->failure[0] = '\0';
-    EACH_ITEM(cluster_members(change->cluster), member) {
+    EACH_OF(change->cluster->api.members, change->cluster->api.members_nr, member) {
         observe_server(change, member, false);
         observe_server(change, member, true);
     }
@@ -175,9 +175,9 @@ static int show(const struct change *change)
     EACH_ITEM(change->servers, server)
         json_array_append_new(rows, table_row(server));
     table_print(cli->io.out, FORMAT_PRETTY, NULL, columns, LENGTH_OF(columns), rows);
-    EACH_ITEM(cluster_members(change->cluster), member) {
-        if (change->list != NULL && member_count(member, "port") != 0 && entry_for(change->list, member) == NULL)
-            cli_say_warning(cli, CERTIFICATE_NEEDED, member_text(member, "name"), member_text(member, "host"));
+    EACH_OF(change->cluster->api.members, change->cluster->api.members_nr, member) {
+        if (change->list != NULL && member->port != 0 && entry_for(change->list, member) == NULL)
+            cli_say_warning(cli, CERTIFICATE_NEEDED, member->name, member->host);
     }
     if (change->failure[0] != '\0')
         cli_say_warning(cli, "%s", change->failure);
@@ -186,7 +186,7 @@ static int show(const struct change *change)
 
 static bool is_used(const struct cluster *c, const json_t *list, const json_t *entry)
 {
-    EACH_ITEM(cluster_members(c), member) {
+    EACH_OF(c->api.members, c->api.members_nr, member) {
         if (entry_for(list, member) == entry)
             return true;
     }

@@ -5,7 +5,6 @@
 #include "pgquorum/base/text.h"
 
 #include <string.h>
-#include <sys/param.h>
 
 /* reload, reinit, flush: one request per member, one after the other. Exit 1 when one of
  * them was refused. */
@@ -14,19 +13,19 @@ enum { REINIT_POLL_MS = 500,
        KEEPING_MS = 600000 };
 
 /* A witness has no PostgreSQL to do anything with. */
-int witnesses_leave(const struct cli *cli, json_t *members)
+int witnesses_leave(const struct cli *cli, struct selection *members)
 {
-    for (size_t i = json_array_size(members); i-- > 0;)
-        if (strcmp(member_text(json_array_get(members, i), "role"), "witness") == 0)
-            json_array_remove(members, i);
-    return json_array_size(members) > 0 ? 0 : cli_error(cli, "a witness has no PostgreSQL: name another member");
+    for (size_t i = members->nr; i-- > 0;)
+        if (members->members[i]->role == API_WITNESS)
+            selection_remove(members, i);
+    return members->nr > 0 ? 0 : cli_error(cli, "a witness has no PostgreSQL: name another member");
 }
 
 /* ---- reload ---- */
 
-static int reload_member(const struct cli *cli, const struct cluster *c, const json_t *member)
+static int reload_member(const struct cli *cli, const struct cluster *c, const struct api_member *member)
 {
-    const char *name = member_text(member, "name");
+    const char *name = member->name;
     char text[CLI_TEXT_LEN];
     int status = member_call(cli, member, "POST", "/reload", "{}", CLI_CALL_MS, text, sizeof(text), NULL);
 
@@ -44,28 +43,28 @@ static int reload_member(const struct cli *cli, const struct cluster *c, const j
 int reload_verb(struct cli *cli)
 {
     cluster_auto c = {0};
-    json_auto_t *members = NULL;
+    struct selection members = {0};
     const char *role;
     int rv;
 
     if ((rv = role_get(cli, "any", &role)) != 0 || (rv = members_find(cli, role, &c, &members)) != 0 ||
-        (rv = members_confirm(cli, members, "reload")) != 0)
+        (rv = members_confirm(cli, &members, "reload")) != 0)
         return rv;
-    for (size_t i = 0; i < json_array_size(members); i++)
-        rv |= reload_member(cli, &c, json_array_get(members, i));
+    for (size_t i = 0; i < members.nr; i++)
+        rv |= reload_member(cli, &c, members.members[i]);
     return rv;
 }
 
 /* ---- reinit ---- */
 
 /* On a terminal one line that is written over: "n3: 42%, about 3 min left". */
-static void reinit_progress(const struct cli *cli, const json_t *member, const json_t *status, struct pace *pace)
+static void reinit_progress(const struct cli *cli, const struct api_member *member, const json_t *status, struct pace *pace)
 {
     const json_t *percent = json_object_get(json_object_get(status, "pgquorum"), "task_percent");
 
     if (!cli->terminal || !json_is_integer(percent))
         return;
-    fprintf(cli->io.out, "\r%s: %d%%%s\033[K\r", member_text(member, "name"), (int)json_integer_value(percent),
+    fprintf(cli->io.out, "\r%s: %d%%%s\033[K\r", member->name, (int)json_integer_value(percent),
             pace_time_left(pace, (double)json_integer_value(percent)));
     fflush(cli->io.out);
 }
@@ -75,19 +74,20 @@ enum reinit_outcome { REINIT_RUNS,
                       REINIT_DROPPED };
 
 /* The order is carried out a moment later: what runs until then is the old copy, known by its start. */
-static enum reinit_outcome reinit_outcome(const struct cli *cli, const json_t *member, struct pace *pace)
+static enum reinit_outcome reinit_outcome(const struct cli *cli, const struct api_member *member, const char *old_start,
+                                          struct pace *pace)
 {
     json_auto_t *status = member_get_json(cli, member, "/patroni");
 
     reinit_progress(cli, member, status, pace);
     if (member_flag(json_object_get(status, "pgquorum"), "reinit_dropped"))
         return REINIT_DROPPED;
-    if (member_is(status, "state", "running") && !member_is(status, "postmaster_start_time", member_text(member, "old_start")))
+    if (member_is(status, "state", "running") && !member_is(status, "postmaster_start_time", old_start))
         return REINIT_DONE;
     return REINIT_RUNS;
 }
 
-static int reinit_wait(const struct cli *cli, json_t *members)
+static int reinit_wait(const struct cli *cli, struct selection *members, const json_t *old_starts)
 {
     char names[MEMBERS_MAX * (NAME_LEN + 2)];
     struct wait wait = wait_begin(cli, cli->terminal ? NULL : "the reinitialization", WAIT_FOREVER, REINIT_POLL_MS);
@@ -96,11 +96,11 @@ static int reinit_wait(const struct cli *cli, json_t *members)
 
     members_names(members, names, sizeof(names));
     cli_say(cli, "Waiting for reinitialize to complete on: %s", names);
-    while (json_array_size(members) > 0 && wait_again(&wait)) {
-        for (size_t i = MIN(json_array_size(members), MEMBERS_MAX); i-- > 0;) {
-            json_t *member = json_array_get(members, i);
-            const char *name = member_text(member, "name");
-            enum reinit_outcome outcome = reinit_outcome(cli, member, &paces[i]);
+    while (members->nr > 0 && wait_again(&wait)) {
+        for (size_t i = members->nr; i-- > 0;) {
+            const struct api_member *member = members->members[i];
+            const char *name = member->name;
+            enum reinit_outcome outcome = reinit_outcome(cli, member, member_text(old_starts, name), &paces[i]);
 
             if (outcome == REINIT_RUNS)
                 continue;
@@ -108,7 +108,7 @@ static int reinit_wait(const struct cli *cli, json_t *members)
                 cli_say(cli, "Reinitialize is completed on: %s", name);
             else
                 rv = cli_error(cli, "%s has dropped the request, and keeps its data. Its log says why.", name);
-            json_array_remove(members, i);
+            selection_remove(members, i);
             memmove(&paces[i], &paces[i + 1], (MEMBERS_MAX - i) * sizeof(*paces));
         }
     }
@@ -117,9 +117,9 @@ static int reinit_wait(const struct cli *cli, json_t *members)
 
 /* Waits while the member copies the files of a reported difference. True, with a message, if it could not, and has
  * dropped the request. */
-static bool reinit_refused(const struct cli *cli, const json_t *member)
+static bool reinit_refused(const struct cli *cli, const struct api_member *member)
 {
-    const char *name = member_text(member, "name");
+    const char *name = member->name;
     struct wait wait = wait_begin(cli, name, KEEPING_MS, REINIT_POLL_MS);
 
     cli_say(cli, "A difference between the members is reported, so %s first keeps its files that differ", name);
@@ -138,9 +138,9 @@ static bool reinit_refused(const struct cli *cli, const json_t *member)
     return false;
 }
 
-static int reinit_member(const struct cli *cli, const json_t *member)
+static int reinit_member(const struct cli *cli, const struct api_member *member)
 {
-    const char *name = member_text(member, "name");
+    const char *name = member->name;
     bool force = cli_flag(cli, "force"), again;
     char text[CLI_TEXT_LEN], body[96];
     enum text_code code;
@@ -168,7 +168,7 @@ static int reinit_member(const struct cli *cli, const json_t *member)
 }
 
 /* Names were not given: one of the replicas, by question; with --force none. */
-static int reinit_ask(const struct cli *cli, json_t *members)
+static int reinit_ask(const struct cli *cli, struct selection *members)
 {
     char names[MEMBERS_MAX * (NAME_LEN + 2)], question[sizeof(names) + 64], name[NAME_LEN] = "";
 
@@ -176,23 +176,23 @@ static int reinit_ask(const struct cli *cli, json_t *members)
     snprintf(question, sizeof(question), "Which member do you want to reinitialize [%s]?", names);
     if (!cli_flag(cli, "force") && prompt_text(cli, question, "", name, sizeof(name)) != 0)
         return 1;
-    for (size_t i = json_array_size(members); i-- > 0;) {
-        if (!member_is(json_array_get(members, i), "name", name))
-            json_array_remove(members, i);
+    for (size_t i = members->nr; i-- > 0;) {
+        if (!same_text(members->members[i]->name, name))
+            selection_remove(members, i);
     }
-    if (json_array_size(members) > 0 || cli_flag(cli, "force"))
+    if (members->nr > 0 || cli_flag(cli, "force"))
         return 0;
     return cli_error(cli, "%s is not a member of cluster", name);
 }
 
 /* The data that `reinit` deletes may be the only copy of what the primary has lost. */
-static void reinit_warn(const struct cli *cli, const json_t *primary)
+static void reinit_warn(const struct cli *cli, const struct api_member *primary)
 {
     static const char *const codes[] = {"pages_missing", "pages_damaged", "tablespace_missing", NULL};
     json_auto_t *answer = primary != NULL ? member_get_json(cli, primary, "/findings") : NULL;
 
     EACH_ITEM(json_object_get(answer, "findings"), finding) {
-        if (member_is(finding, "member", member_text(primary, "name")) &&
+        if (member_is(finding, "member", member_name(primary)) &&
             text_listed(codes, member_text(finding, "code")))
             fprintf(cli->io.err, "Warning: %s. That is the primary, so reinit may delete the last good copy of these rows. "
                                  "See `pgquorum doctor`.\n",
@@ -200,31 +200,32 @@ static void reinit_warn(const struct cli *cli, const json_t *primary)
     }
 }
 
-static int reinit_members(const struct cli *cli, json_t *members)
+static int reinit_members(const struct cli *cli, struct selection *members)
 {
     int rv = cli->args.texts_nr > 1 ? 0 : reinit_ask(cli, members);
+    json_auto_t *old_starts = json_object(); /* of the servers, by name */
     size_t i = 0;
 
-    if (rv == 0 && json_array_size(members) > 0)
+    if (rv == 0 && members->nr > 0)
         rv = members_confirm(cli, members, "reinitialize");
     if (rv != 0)
         return rv;
-    while (i < json_array_size(members)) {
-        json_t *member = json_array_get(members, i);
+    while (i < members->nr) {
+        const struct api_member *member = members->members[i];
         json_auto_t *status = cli_flag(cli, "wait") ? member_get_json(cli, member, "/patroni") : NULL;
         bool unknown = cli_flag(cli, "wait") && status == NULL; /* the old server would pass for the new one */
 
-        json_object_set_new(member, "old_start", json_string(member_text(status, "postmaster_start_time")));
+        json_object_set_new(old_starts, member->name, json_string(member_text(status, "postmaster_start_time")));
         if (unknown)
-            cli_say(cli, "Failed: reinitialize for member %s, it does not answer /patroni", member_text(member, "name"));
+            cli_say(cli, "Failed: reinitialize for member %s, it does not answer /patroni", member->name);
         if (!unknown && reinit_member(cli, member) == 0) {
             i++;
         } else {
-            json_array_remove(members, i);
+            selection_remove(members, i);
             rv = 1;
         }
     }
-    if (cli_flag(cli, "wait") && json_array_size(members) > 0 && reinit_wait(cli, members) != 0)
+    if (cli_flag(cli, "wait") && members->nr > 0 && reinit_wait(cli, members, old_starts) != 0)
         rv = 1;
     return rv;
 }
@@ -232,42 +233,37 @@ static int reinit_members(const struct cli *cli, json_t *members)
 int reinit_verb(struct cli *cli)
 {
     cluster_auto c = {0};
-    json_auto_t *members = NULL;
+    struct selection members = {0};
     int rv;
 
-    if ((rv = members_find(cli, "replica", &c, &members)) != 0 || (rv = witnesses_leave(cli, members)) != 0)
+    if ((rv = members_find(cli, "replica", &c, &members)) != 0 || (rv = witnesses_leave(cli, &members)) != 0)
         return rv;
     reinit_warn(cli, cluster_leader(&c));
-    return reinit_members(cli, members);
+    return reinit_members(cli, &members);
 }
 
 /* ---- flush ---- */
 
-bool restart_is_scheduled(const json_t *member)
-{
-    return json_is_object(json_object_get(member, "scheduled_restart"));
-}
-
-bool restart_flush(const struct cli *cli, const json_t *member)
+bool restart_flush(const struct cli *cli, const struct api_member *member)
 {
     char text[CLI_TEXT_LEN];
     int status = member_call(cli, member, "DELETE", "/restart", NULL, CLI_CALL_MS, text, sizeof(text), NULL);
 
     if (status != 200)
         cli_say(cli, "Failed: flush scheduled restart for member %s, status code=%d, (%s)",
-                member_text(member, "name"), status, text);
+                member->name, status, text);
     return status == 200;
 }
 
-static int flush_restart(const struct cli *cli, const json_t *members)
+static int flush_restart(const struct cli *cli, const struct selection *members)
 {
     int rv = 0;
 
-    EACH_ITEM(members, member) {
-        if (!restart_is_scheduled(member))
-            cli_say(cli, "No scheduled restart for member %s", member_text(member, "name"));
+    EACH_SELECTED(members, member) {
+        if (!member->scheduled_restart.present)
+            cli_say(cli, "No scheduled restart for member %s", member->name);
         else if (restart_flush(cli, member))
-            cli_say(cli, "Success: flush scheduled restart for member %s", member_text(member, "name"));
+            cli_say(cli, "Success: flush scheduled restart for member %s", member->name);
         else
             rv = 1;
     }
@@ -276,10 +272,10 @@ static int flush_restart(const struct cli *cli, const json_t *members)
 
 static int flush_switchover(const struct cli *cli, const struct cluster *c)
 {
-    const json_t *leader = cluster_leader(c);
+    const struct api_member *leader = cluster_leader(c);
     call_auto call = {0};
 
-    if (json_object_get(c->document, "scheduled_switchover") == NULL)
+    if (!c->api.scheduled_switchover.present)
         return cli_say(cli, "No pending scheduled switchover");
     if (!cluster_call(cli, c, leader, "DELETE", "/switchover", NULL, CLI_CALL_MS, &call))
         return cli_error(cli, "Could not find any accessible member of cluster %s: %s", c->name, call.errmsg);
@@ -289,7 +285,7 @@ static int flush_switchover(const struct cli *cli, const struct cluster *c)
         cli_say(cli, "Failed: no switchover is scheduled");
     else
         cli_say(cli, "Failed: member=%s, status_code=%d, (%s)",
-                leader != NULL ? member_text(leader, "name") : c->base, call.status,
+                leader != NULL ? member_name(leader) : c->base, call.status,
                 buf_cstr(&call.answer));
     return call.status != 200;
 }
@@ -298,7 +294,7 @@ int flush_verb(struct cli *cli)
 {
     const char *what = cli->args.texts_nr > 0 ? cli->args.texts[cli->args.texts_nr - 1] : "", *role;
     cluster_auto c = {0};
-    json_auto_t *members = NULL;
+    struct selection members = {0};
     int rv = role_get(cli, "any", &role);
 
     if (rv != 0)
@@ -314,7 +310,7 @@ int flush_verb(struct cli *cli)
     if (strcmp(what, "switchover") == 0)
         return flush_switchover(cli, &c);
     if ((rv = members_select(cli, &c, role, cli->args.texts_nr - 1, &members)) != 0 ||
-        (rv = members_confirm(cli, members, "flush")) != 0)
+        (rv = members_confirm(cli, &members, "flush")) != 0)
         return rv;
-    return flush_restart(cli, members);
+    return flush_restart(cli, &members);
 }

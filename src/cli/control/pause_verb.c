@@ -8,14 +8,14 @@ enum { PAUSE_POLL_MS = 200,
        RETURN_MS = 15000 }; /* for an agent that has just started to reach the others */
 
 /* Nothing more is to be waited for: it has noticed, or it is silent and the cluster knows it to be down. */
-static bool member_settled(const struct cli *cli, const json_t *member, bool pause)
+static bool member_settled(const struct cli *cli, const struct api_member *member, bool pause)
 {
     call_auto call = {0};
     json_auto_t *status = NULL;
     char base[URL_LEN];
 
     if (!member_base(member, base) || !cli_call(cli, base, "GET", "/patroni", NULL, CLI_FIND_MS, &call))
-        return member_is(member, "state", "unreachable") || member_is(member, "state", "stopped");
+        return member->state == API_UNREACHABLE || member->state == API_STOPPED;
     status = json_loads(buf_cstr(&call.answer), 0, NULL);
     return json_is_object(status) && member_flag(status, "pause") == pause;
 }
@@ -26,19 +26,21 @@ static void pause_wait(const struct cli *cli, const struct cluster *c, bool paus
     /* A busy member may miss several of our short requests. */
     int64_t seconds = cluster_setting(c, "loop_wait") + 1 + CLI_PATIENT_MS / 1000;
     struct wait wait = wait_begin(cli, NULL, (uint64_t)seconds * 1000, PAUSE_POLL_MS);
-    json_auto_t *left = json_copy((json_t *)(uintptr_t)cluster_members(c));
+    struct selection left = {0};
     char names[MEMBERS_MAX * (NAME_LEN + 2)];
 
+    EACH_OF(c->api.members, c->api.members_nr, member)
+        selection_add(&left, member);
     cli_say(cli, "'%s' request sent, waiting until it is recognized by all nodes",
             pause ? "pause" : "resume");
     fflush(cli->io.out);
     do {
-        for (size_t i = json_array_size(left); i-- > 0;)
-            if (member_settled(cli, json_array_get(left, i), pause))
-                json_array_remove(left, i);
-    } while (json_array_size(left) > 0 && wait_again(&wait));
-    members_names(left, names, sizeof(names));
-    if (json_array_size(left) > 0)
+        for (size_t i = left.nr; i-- > 0;)
+            if (member_settled(cli, left.members[i], pause))
+                selection_remove(&left, i);
+    } while (left.nr > 0 && wait_again(&wait));
+    members_names(&left, names, sizeof(names));
+    if (left.nr > 0)
         cli_say(cli, "%s members didn't recognized pause state after %d seconds", names,
                 (int)seconds);
     else

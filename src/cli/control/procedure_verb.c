@@ -5,6 +5,7 @@
 #include "cli/wait.h"
 #include "os/clock.h"
 #include "pgquorum/agent/procedures/procedure.h"
+#include "pgquorum/api/procedure.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -15,17 +16,15 @@
 
 enum { PROGRESS_MS = 10000, SILENCE_MS = 60000, POLL_MIN_MS = 20, ATTEMPTS = 50 };
 
-void progress_show(const struct cli *cli, struct progress *shown, const json_t *log, const char *waiting)
+void progress_show(const struct cli *cli, struct progress *shown, const char *const *log, size_t log_nr,
+                   const char *waiting)
 {
     uint64_t now_ms = monotonic_ms();
 
-    if (shown->at_ms == 0 || shown->lines < json_array_size(log))
+    if (shown->at_ms == 0 || shown->lines < log_nr)
         shown->at_ms = now_ms;
-    for (; shown->lines < json_array_size(log); shown->lines++) {
-        const char *line = json_string_value(json_array_get(log, shown->lines));
-
-        cli_say(cli, "%s", line != NULL ? line : "");
-    }
+    for (; shown->lines < log_nr; shown->lines++)
+        cli_say(cli, "%s", log[shown->lines]);
     if (waiting[0] != '\0' && now_ms >= shown->at_ms + PROGRESS_MS) {
         cli_say(cli, "Waiting for %s", waiting);
         shown->at_ms = now_ms;
@@ -33,19 +32,33 @@ void progress_show(const struct cli *cli, struct progress *shown, const json_t *
     fflush(cli->io.out);
 }
 
-/* Returns the procedure with this ID. ID 0 means the newest that runs, or else the newest. Returns NULL if the node at
- * `base` does not answer, has no majority, or knows no such procedure. */
-static json_t *procedure_get(const struct cli *cli, const char *base, uint64_t id)
+/* Replaces *kept, which is zeroed or was set here, by a copy that outlives the answer. */
+static void keep(struct api_procedure *kept, const struct api_procedure *p)
 {
-    json_auto_t *document = cli_get_json(cli, base, "/procedures");
-    json_t *found = NULL;
+    struct api_procedure copy = api_procedure_take(p != NULL ? api_procedure_json(p) : NULL);
 
-    EACH_ITEM(json_object_get(document, "procedures"), row) {
-        if (member_flag(document, "quorum") && (id == 0 || member_count(row, "id") == id) &&
-            (member_is(row, "state", "running") || !member_is(found, "state", "running")))
-            found = row;
+    json_document_close(kept);
+    *kept = copy;
+}
+
+static struct api_procedures procedures_get(const struct cli *cli, const char *base)
+{
+    return api_procedures_take(cli_get_json(cli, base, "/procedures"));
+}
+
+/* Returns the procedure with this ID. ID 0 means the newest that runs, or else the newest. Returns NULL if the node
+ * has not answered, has no majority, or knows no such procedure. */
+static const struct api_procedure *procedure_find(const struct api_procedures *all, uint64_t id)
+{
+    const struct api_procedure *found = NULL;
+
+    EACH_OF(all->procedures, all->procedures_nr, p) {
+        bool found_runs = found != NULL && found->state == API_PROCEDURE_RUNNING;
+
+        if (all->quorum && (id == 0 || p->id == id) && (p->state == API_PROCEDURE_RUNNING || !found_runs))
+            found = p;
     }
-    return json_incref(found);
+    return found;
 }
 
 /* A fiftieth of the time so far, within limits, so that the end of a short procedure is seen soon. */
@@ -61,9 +74,8 @@ static unsigned poll_ms(uint64_t begun_ms)
 /* Any node may be lost meanwhile, so another member is asked when one fails to answer. With `for_backup`, it is enough
  * that the procedure gives way to one. */
 static enum procedure_outcome follow(const struct cli *cli, const struct cluster *c, uint64_t id, bool for_backup,
-                                     json_t **ret_last)
+                                     struct api_procedure *ret_last)
 {
-    const json_t *members = cluster_members(c);
     struct wait wait = wait_begin(cli, "a member with a majority to answer", SILENCE_MS, POLL_MIN_MS);
     uint64_t begun_ms = monotonic_ms();
     struct progress shown = {0};
@@ -72,31 +84,33 @@ static enum procedure_outcome follow(const struct cli *cli, const struct cluster
 
     memcpy(base, c->base, sizeof(base));
     do {
-        json_auto_t *p = procedure_get(cli, base, id);
+        document_auto struct api_procedures all = procedures_get(cli, base);
+        const struct api_procedure *p = procedure_find(&all, id);
 
         wait.pause_ms = poll_ms(begun_ms);
         if (p == NULL) {
-            next = (next + 1) % (json_array_size(members) + 1);
-            if (!member_base(json_array_get(members, next), base))
+            next = (next + 1) % (c->api.members_nr + 1);
+            if (next == c->api.members_nr || !member_base(&c->api.members[next], base))
                 memcpy(base, c->base, sizeof(base));
             continue;
         }
         wait_renew(&wait);
-        progress_show(cli, &shown, json_object_get(p, "log"), member_text(p, "waiting"));
-        if (for_backup && member_flag(p, "gives_way"))
+        progress_show(cli, &shown, p->log, p->log_nr, p->waiting);
+        if (for_backup && p->gives_way)
             return OUTCOME_SUCCEEDED;
-        if (member_is(p, "state", "running"))
+        if (p->state == API_PROCEDURE_RUNNING)
             continue;
         if (ret_last != NULL)
-            *ret_last = json_incref(p);
-        return member_is(p, "state", "succeeded") || member_is(p, "state", "parked") ? OUTCOME_SUCCEEDED
-                                                                                     : OUTCOME_STOPPED;
+            keep(ret_last, p);
+        return p->state == API_PROCEDURE_SUCCEEDED || p->state == API_PROCEDURE_PARKED ? OUTCOME_SUCCEEDED
+                                                                                       : OUTCOME_STOPPED;
     } while (wait_again(&wait));
     cli_error(cli, "no member with a majority answers; the procedure may go on: see `pgquorum procedure attach`");
     return OUTCOME_LOST;
 }
 
-enum procedure_outcome procedure_follow(const struct cli *cli, const struct cluster *c, uint64_t id, json_t **ret_last)
+enum procedure_outcome procedure_follow(const struct cli *cli, const struct cluster *c, uint64_t id,
+                                        struct api_procedure *ret_last)
 {
     return follow(cli, c, id, false, ret_last);
 }
@@ -118,19 +132,17 @@ static int send_request(const struct cli *cli, const struct cluster *c, const ch
  * member's own restart is ignored. One that gives way to this kind is not awaited. */
 static bool await_others(const struct cli *cli, const struct cluster *c, const char *kind)
 {
-    json_auto_t *document = cli_get_json(cli, c->base, "/procedures");
+    document_auto struct api_procedures all = procedures_get(cli, c->base);
     bool for_backup = same_text(kind, PROCEDURE_BACKUP);
 
-    EACH_ITEM(json_object_get(document, "procedures"), other) {
-        bool gives_way = member_flag(json_object_get(other, "arguments"), "scheduled") ||
-                         (for_backup && member_flag(other, "gives_way"));
+    EACH_OF(all.procedures, all.procedures_nr, other) {
+        bool gives_way = member_flag(other->arguments, "scheduled") || (for_backup && other->gives_way);
 
-        if (!member_flag(document, "quorum") || !member_is(other, "state", "running") || gives_way)
+        if (!all.quorum || other->state != API_PROCEDURE_RUNNING || gives_way)
             continue;
-        cli_say(cli, "Waiting for the %s that %s has started", member_text(other, "kind"),
-                member_text(other, "author"));
-        if (follow(cli, c, member_count(other, "id"), for_backup, NULL) != OUTCOME_SUCCEEDED &&
-            !member_is(other, "kind", PROCEDURE_SINGLE_RESTART))
+        cli_say(cli, "Waiting for the %s that %s has started", other->kind, other->author);
+        if (follow(cli, c, other->id, for_backup, NULL) != OUTCOME_SUCCEEDED &&
+            !same_text(other->kind, PROCEDURE_SINGLE_RESTART))
             return false;
     }
     return true;
@@ -145,15 +157,18 @@ int procedure_run(const struct cli *cli, const struct cluster *c, const char *ki
 int procedure_run_with_log(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments,
                            const char *stopped)
 {
-    json_auto_t *last = NULL;
+    document_auto struct api_procedure last = {0};
     int rv = procedure_run_for(cli, c, kind, arguments, stopped, &last);
 
-    json_object_set(cli->result, "log", json_object_get(last, "log"));
+    if (last.log != NULL)
+        json_add(cli->result, "log", json_array());
+    EACH_OF(last.log, last.log_nr, line)
+        json_array_append_new(result_list(cli, "log"), json_string(*line));
     return rv;
 }
 
 int procedure_run_for(const struct cli *cli, const struct cluster *c, const char *kind, json_t *arguments,
-                      const char *stopped, json_t **ret_last)
+                      const char *stopped, struct api_procedure *ret_last)
 {
     json_auto_t *request = json_pack("{s:s, s:O}", "kind", kind, "arguments", arguments), *answer = NULL;
     text_auto *body = json_dumps(request, 0);
@@ -181,38 +196,41 @@ int procedure_run_for(const struct cli *cli, const struct cluster *c, const char
     return end != OUTCOME_SUCCEEDED;
 }
 
-int procedure_steer(const struct cli *cli, const struct cluster *c, const json_t *procedure, const char *request)
+int procedure_steer(const struct cli *cli, const struct cluster *c, const struct api_procedure *procedure,
+                    const char *request)
 {
     char path[NAME_LEN], body[NAME_LEN], text[CLI_TEXT_LEN] = "";
     call_auto call = {0};
     int status = 409;
 
-    snprintf(path, sizeof(path), "/procedures/%" PRIu64, member_count(procedure, "id"));
+    snprintf(path, sizeof(path), "/procedures/%" PRIu64, procedure->id);
     snprintf(body, sizeof(body), "{\"request\": \"%s\"}", request);
     for (unsigned i = 0; status == 409 && i < ATTEMPTS; i++) {
-        if (member_is(procedure, "state", "parked"))
-            (void)await_others(cli, c, member_text(procedure, "kind"));
+        if (procedure->state == API_PROCEDURE_PARKED)
+            (void)await_others(cli, c, procedure->kind);
         status = send_request(cli, c, "PATCH", path, body, text);
     }
     if (status != 202)
         return cli_error(cli, "cannot %s: %s", request, text);
     /* Without a consistent read, the node might still show the procedure as parked. */
     (void)cluster_read(cli, c, "/state", &call);
-    return procedure_follow(cli, c, member_count(procedure, "id"), NULL) == OUTCOME_LOST;
+    return procedure_follow(cli, c, procedure->id, NULL) == OUTCOME_LOST;
 }
 
 /* The consistent read comes first, so that the node has applied the last step. */
-int procedure_refresh(const struct cli *cli, struct cluster *c, const char *kind, json_t **newest)
+int procedure_refresh(const struct cli *cli, struct cluster *c, const char *kind, struct api_procedure *newest)
 {
     call_auto call = {0};
     json_t *state = cluster_read(cli, c, "/state", &call) ? json_from_text(buf_cstr(&call.answer)) : NULL;
-    json_auto_t *all = cli_get_json(cli, c->base, "/procedures");
-    bool known = json_is_object(state) && member_flag(all, "quorum");
+    document_auto struct api_procedures all = procedures_get(cli, c->base);
+    bool known = json_is_object(state) && all.quorum;
 
     json_replace(&c->state, with_config_in_use(state));
-    EACH_ITEM(json_object_get(all, "procedures"), row) {
-        if (member_is(row, "kind", kind))
-            json_replace(newest, json_incref(row));
+    if (!newest->present)
+        keep(newest, NULL); /* so that its texts can be read */
+    EACH_OF(all.procedures, all.procedures_nr, row) {
+        if (same_text(row->kind, kind))
+            keep(newest, row);
     }
     return known ? 0 : cli_error(cli, "no member with a majority answers; see `pgquorum explain`");
 }
@@ -237,7 +255,8 @@ int procedure_verb(struct cli *cli)
 {
     const char *action = cli->args.texts_nr == 1 ? cli->args.texts[0] : "";
     cluster_auto c = {0};
-    json_auto_t *p = NULL;
+    document_auto struct api_procedures all = {0};
+    const struct api_procedure *p;
     int rv;
 
     if (strcmp(action, "attach") != 0 && strcmp(action, "cancel") != 0)
@@ -245,10 +264,11 @@ int procedure_verb(struct cli *cli)
     rv = cluster_find(cli, NULL, &c);
     if (rv != 0)
         return rv;
-    p = procedure_get(cli, c.base, 0);
+    all = procedures_get(cli, c.base);
+    p = procedure_find(&all, 0);
     if (p == NULL)
         return cluster_need_quorum(cli, &c) != 0 ? 1 : cli_error(cli, "the cluster has run no procedure");
     if (strcmp(action, "cancel") == 0)
-        return cancel(cli, &c, member_count(p, "id"));
-    return procedure_follow(cli, &c, member_count(p, "id"), NULL) != OUTCOME_SUCCEEDED;
+        return cancel(cli, &c, p->id);
+    return procedure_follow(cli, &c, p->id, NULL) != OUTCOME_SUCCEEDED;
 }

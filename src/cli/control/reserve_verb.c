@@ -24,15 +24,15 @@ enum {
 };
 
 /* The leader comes first: while its applications write, they would use up the standbys' room. */
-static json_t *database_members(const struct cluster *c)
+static struct selection database_members(const struct cluster *c)
 {
-    json_t *members = json_array();
+    struct selection members = {0};
 
-    EACH_ITEM(cluster_members(c), member) {
+    EACH_OF(c->api.members, c->api.members_nr, member) {
         if (member_is_leader(member))
-            json_array_insert(members, 0, member);
-        else if (!member_is(member, "role", "witness"))
-            json_array_append(members, member);
+            selection_insert(&members, 0, member);
+        else if (member->role != API_WITNESS)
+            selection_add(&members, member);
     }
     return members;
 }
@@ -53,9 +53,10 @@ static bool may_admit(const json_t *reserve)
 }
 
 /* The member's answer to GET /reserve once it meets the condition; NULL if it does not in time. */
-static json_t *await(const struct cli *cli, const json_t *member, bool (*condition)(const json_t *), unsigned limit_ms)
+static json_t *await(const struct cli *cli, const struct api_member *member, bool (*condition)(const json_t *),
+                     unsigned limit_ms)
 {
-    struct wait wait = wait_begin(cli, member_text(member, "name"), limit_ms, POLL_MS);
+    struct wait wait = wait_begin(cli, member->name, limit_ms, POLL_MS);
 
     do {
         json_auto_t *reserve = member_get_json(cli, member, "/reserve");
@@ -66,9 +67,9 @@ static json_t *await(const struct cli *cli, const json_t *member, bool (*conditi
     return NULL;
 }
 
-static int change_member(const struct cli *cli, const json_t *member, bool release)
+static int change_member(const struct cli *cli, const struct api_member *member, bool release)
 {
-    const char *name = member_text(member, "name");
+    const char *name = member->name;
     const char *body = release ? "{\"action\": \"release\"}" : "{\"action\": \"admit\"}";
     json_auto_t *before = member_get_json(cli, member, "/reserve"), *after = NULL;
     char text[CLI_TEXT_LEN];
@@ -103,12 +104,12 @@ static int change_member(const struct cli *cli, const json_t *member, bool relea
 
 static int change_members(const struct cli *cli, const struct cluster *c, bool release)
 {
-    json_auto_t *members = database_members(c);
+    struct selection members = database_members(c);
     int rv = 0;
 
-    if (json_array_size(members) == 0)
+    if (members.nr == 0)
         return cli_error(cli, "no database member is known");
-    EACH_ITEM(members, member)
+    EACH_SELECTED(&members, member)
         rv |= change_member(cli, member, release);
     return rv;
 }
@@ -145,7 +146,7 @@ static int release_without_agent(const struct cli *cli)
  * has missed. */
 static bool has_reserve(const struct cli *cli, const struct cluster *c)
 {
-    EACH_ITEM(cluster_members(c), member) {
+    EACH_OF(c->api.members, c->api.members_nr, member) {
         json_auto_t *reserve = member_get_json(cli, member, "/reserve");
 
         if (member_count(reserve, "held_bytes") > 0 || is_released(reserve))
@@ -185,9 +186,9 @@ static int release(struct cli *cli)
 /* ---- admit and status ---- */
 
 /* A member that does not answer is no obstacle. */
-static int check_room(const struct cli *cli, const json_t *member)
+static int check_room(const struct cli *cli, const struct api_member *member)
 {
-    const char *name = member_text(member, "name");
+    const char *name = member->name;
     json_auto_t *reserve = member_get_json(cli, member, "/reserve");
 
     if (json_given(reserve, "fits") == NULL)
@@ -209,13 +210,13 @@ static int check_room(const struct cli *cli, const json_t *member)
 
 static int admit(const struct cli *cli, const struct cluster *c)
 {
-    json_auto_t *members = database_members(c);
+    struct selection members = database_members(c);
 
     if (cli_flag(cli, "force"))
         return change_members(cli, c, false);
     if (cluster_leader(c) == NULL)
         return cli_error(cli, "there is no primary yet; see `pgquorum explain`, or use --force");
-    EACH_ITEM(members, member) {
+    EACH_SELECTED(&members, member) {
         if (check_room(cli, member) != 0)
             return 1;
     }
@@ -230,11 +231,12 @@ static void show(const struct cli *cli, const struct cluster *c, enum format for
         {.title = "Held MB", .right = true},
         {.title = "Wanted MB", .right = true},
     };
-    json_auto_t *members = database_members(c), *rows = json_array();
+    struct selection members = database_members(c);
+    json_auto_t *rows = json_array();
 
-    EACH_ITEM(members, member) {
+    EACH_SELECTED(&members, member) {
         json_auto_t *reserve = member_get_json(cli, member, "/reserve");
-        const char *name = member_text(member, "name");
+        const char *name = member->name;
 
         if (json_given(reserve, "held_bytes") == NULL) {
             json_array_append_new(rows, json_pack("[s, s, n, n]", name, "unknown"));

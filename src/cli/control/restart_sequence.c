@@ -36,7 +36,8 @@ static void read_status(const json_t *document, struct member_status *s)
 }
 
 /* Asks the member itself, since what the others know of it may be from before its restart. */
-static void survey(const struct cli *cli, const json_t *member, struct member_status *s, struct procedure_view *view)
+static void survey(const struct cli *cli, const struct api_member *member, struct member_status *s,
+                   struct procedure_view *view)
 {
     json_auto_t *document = member_get_json(cli, member, "/patroni");
 
@@ -44,20 +45,20 @@ static void survey(const struct cli *cli, const json_t *member, struct member_st
     read_status(document, s);
     s->postmaster_start_us = 1; /* it differs from the recorded 0, which says that the restart is over */
     s->procedure_version = view->version;
-    view->members[0] = (struct procedure_member){.name = member_text(member, "name"),
+    view->members[0] = (struct procedure_member){.name = member->name,
                                                  .status = document != NULL ? s : NULL,
                                                  .leader = s->role == ROLE_PRIMARY || s->role == ROLE_STANDBY_LEADER,
                                                  .may_lead = member_may_lead(member)};
     view->now_ms = monotonic_ms();
 }
 
-static struct state_procedure record_of_restart(const struct cli *cli, const json_t *member)
+static struct state_procedure record_of_restart(const struct cli *cli, const struct api_member *member)
 {
     json_auto_t *arguments = json_pack("{s:s*}", "timeout", cli_text(cli, "timeout"));
     struct member_status before = {.streaming = true};
     struct state_procedure record;
 
-    snprintf(before.name, sizeof(before.name), "%s", member_text(member, "name"));
+    snprintf(before.name, sizeof(before.name), "%s", member->name);
     record = single_restart_record(&before);
     record.arguments = json_dumps(arguments, 0);
     return record;
@@ -65,7 +66,7 @@ static struct state_procedure record_of_restart(const struct cli *cli, const jso
 
 /* The procedure for a single restart decides when the standby is back and when to give up. Its record stays in this
  * process. */
-static bool streams_again(const struct cli *cli, const json_t *member)
+static bool streams_again(const struct cli *cli, const struct api_member *member)
 {
     struct state_procedure p = record_of_restart(cli, member);
     struct procedure_view view = {.version = 1, .members_nr = 1};
@@ -76,7 +77,9 @@ static bool streams_again(const struct cli *cli, const json_t *member)
 
     while (p.state == PROCEDURE_RUNNING && p.arguments != NULL) {
         struct procedure_step step;
-        json_auto_t *log = NULL;
+        document_auto struct json_pool pool = {0};
+        const char *const *log;
+        size_t log_nr;
 
         survey(cli, member, &status, &view);
         procedure_next(&view, &p, &clock, &step);
@@ -85,13 +88,13 @@ static bool streams_again(const struct cli *cli, const json_t *member)
             p = step.record;
             view.version++;
         }
-        log = procedure_log(&p, &status);
-        progress_show(cli, &shown, log, step.waiting);
+        log = json_pool_texts(&pool, json_pool_keep(&pool, procedure_log(&p, &status)), &log_nr);
+        progress_show(cli, &shown, log, log_nr, step.waiting);
         if (!step.changed)
             (void)wait_again(&wait);
     }
     if (p.state != PROCEDURE_SUCCEEDED)
-        result_fail(cli, "%s does not stream again after its restart", member_text(member, "name"));
+        result_fail(cli, "%s does not stream again after its restart", member->name);
     member_status_close(&status);
     state_procedure_close(&p);
     return p.state == PROCEDURE_SUCCEEDED;
@@ -101,10 +104,10 @@ static bool streams_again(const struct cli *cli, const json_t *member)
 
 enum outcome { RESTARTED, SKIPPED, FAILED };
 
-bool restart_request(const struct cli *cli, const json_t *member, const char *body, int wanted,
+bool restart_request(const struct cli *cli, const struct api_member *member, const char *body, int wanted,
                      enum text_code *ret_code)
 {
-    const char *name = member_text(member, "name");
+    const char *name = member->name;
     char text[CLI_TEXT_LEN];
     enum text_code code;
     int status = member_call(cli, member, "POST", "/restart", body, RESTART_MS, text, sizeof(text), &code);
@@ -120,7 +123,7 @@ bool restart_request(const struct cli *cli, const json_t *member, const char *bo
     return status == wanted;
 }
 
-static enum outcome request_restart(const struct cli *cli, const json_t *member, const char *body)
+static enum outcome request_restart(const struct cli *cli, const struct api_member *member, const char *body)
 {
     enum text_code code;
 
@@ -131,33 +134,33 @@ static enum outcome request_restart(const struct cli *cli, const json_t *member,
 
 /* ---- the subcommand's two ways ---- */
 
-int restart_in_turn(const struct cli *cli, const json_t *members, const char *body)
+int restart_in_turn(const struct cli *cli, const struct selection *members, const char *body)
 {
-    json_auto_t *queue = json_array();
+    struct selection queue = {0};
     char names[MEMBERS_MAX * (NAME_LEN + 2)];
     enum outcome outcome = RESTARTED;
     int rv = 0;
 
     for (int leaders = 0; leaders <= 1; leaders++) {
-        EACH_ITEM(members, member) {
+        EACH_SELECTED(members, member) {
             if (member_is_leader(member) == (leaders == 1))
-                json_array_append(queue, member);
+                selection_add(&queue, member);
         }
     }
-    while (outcome != FAILED && json_array_size(queue) > 0) {
-        json_t *member = json_array_get(queue, 0);
+    while (outcome != FAILED && queue.nr > 0) {
+        const struct api_member *member = queue.members[0];
+
         outcome = request_restart(cli, member, body);
         if (outcome == RESTARTED)
-            cli_say(cli, "Success: restart on member %s", member_text(member, "name"));
+            cli_say(cli, "Success: restart on member %s", member->name);
         fflush(cli->io.out);
-        if (outcome == RESTARTED && json_array_size(members) > 1 && member_is(member, "state", "streaming") &&
-            !streams_again(cli, member))
+        if (outcome == RESTARTED && members->nr > 1 && member->state == API_STREAMING && !streams_again(cli, member))
             outcome = FAILED;
         rv |= outcome != RESTARTED;
-        json_array_remove(queue, 0);
+        selection_remove(&queue, 0);
     }
-    members_names(queue, names, sizeof(names));
-    if (json_array_size(queue) > 0)
+    members_names(&queue, names, sizeof(names));
+    if (queue.nr > 0)
         cli_say_failure(cli, "Stopped at the first failure; not restarted: %s", names);
     return rv;
 }
@@ -171,7 +174,8 @@ static int version_number(const char *text)
     return *rest == '.' ? (int)(major * 10000 + strtol(rest + 1, NULL, 10)) : 0;
 }
 
-int restart_rolling(const struct cli *cli, const struct cluster *cluster, const json_t *members, const char *version)
+int restart_rolling(const struct cli *cli, const struct cluster *cluster, const struct selection *members,
+                    const char *version)
 {
     static const char stopped[] = "the rolling restart has stopped; remove the cause and run the command again";
     json_auto_t *arguments = NULL;
@@ -182,8 +186,8 @@ int restart_rolling(const struct cli *cli, const struct cluster *cluster, const 
     if (cluster_paused(cluster))
         return cli_error(cli, "a rolling restart is not possible in maintenance mode: run `pgquorum resume` first");
     names = json_array();
-    EACH_ITEM(members, member)
-        json_array_append(names, json_object_get(member, "name"));
+    EACH_SELECTED(members, member)
+        json_array_append_new(names, json_string(member->name));
     arguments = json_pack("{s:o, s:b, s:i, s:s*}", "members", names, "pending", cli_flag(cli, "pending"), "older_than",
                           version_number(version), "timeout", cli_text(cli, "timeout"));
     return procedure_run_with_log(cli, cluster, PROCEDURE_ROLLING_RESTART, arguments, stopped);

@@ -7,15 +7,16 @@
 enum { RESTART_MS = 3600 * 1000 };
 
 /* POST and DELETE /restart at one member. Both print a failure, and then return false. `wanted`: the good status. */
-bool restart_request(const struct cli *cli, const json_t *member, const char *body, int wanted,
+bool restart_request(const struct cli *cli, const struct api_member *member, const char *body, int wanted,
                      enum text_code *ret_code);
-bool restart_flush(const struct cli *cli, const json_t *member);
+bool restart_flush(const struct cli *cli, const struct api_member *member);
 
-/* Both take rows of /cluster and return the exit code. */
+/* Both return the exit code. */
 
 /* Sends the request `body` to the standbys, then to the leader. */
-int restart_in_turn(const struct cli *cli, const json_t *members, const char *body);
+int restart_in_turn(const struct cli *cli, const struct selection *members, const char *body);
 /* The same with a switchover in place of the leader's restart. `version` is that of --pg-version, or "". */
-int restart_rolling(const struct cli *cli, const struct cluster *cluster, const json_t *members, const char *version);
+int restart_rolling(const struct cli *cli, const struct cluster *cluster, const struct selection *members,
+                    const char *version);
 
 #endif

@@ -29,7 +29,7 @@ static bool version_valid(const char *text)
     return parts == 2 || parts == 3;
 }
 
-static int restart_confirm(const struct cli *cli, const json_t *members, const char *scheduled)
+static int restart_confirm(const struct cli *cli, const struct selection *members, const char *scheduled)
 {
     char names[MEMBERS_MAX * (NAME_LEN + 2)];
     bool sure;
@@ -83,39 +83,39 @@ static char *restart_body(const struct cli *cli, const char *scheduled, const ch
     return json_dumps(body, 0);
 }
 
-static int restart_schedule(const struct cli *cli, const json_t *member, const char *body)
+static int restart_schedule(const struct cli *cli, const struct api_member *member, const char *body)
 {
-    if (cli_flag(cli, "force") && restart_is_scheduled(member) && restart_flush(cli, member))
+    if (cli_flag(cli, "force") && member->scheduled_restart.present && restart_flush(cli, member))
         result_set_changed(cli, true);
     if (!restart_request(cli, member, body, 202, NULL))
         return 1;
-    json_array_append(result_list(cli, "scheduled"), json_object_get(member, "name"));
-    cli_say(cli, "Success: restart scheduled on member %s", member_text(member, "name"));
+    json_array_append_new(result_list(cli, "scheduled"), json_string(member->name));
+    cli_say(cli, "Success: restart scheduled on member %s", member->name);
     return 0;
 }
 
 /* Narrows the list of members. --pending keeps those with a pending restart, unless the restart is scheduled for
  * later. --any then keeps only one. */
-static void restart_narrow(const struct cli *cli, json_t *members, const char *scheduled)
+static void restart_narrow(const struct cli *cli, struct selection *members, const char *scheduled)
 {
     size_t keep;
 
     if (cli_flag(cli, "pending") && scheduled[0] == '\0') {
-        for (size_t i = json_array_size(members); i-- > 0;) {
-            if (!member_flag(json_array_get(members, i), "pending_restart"))
-                json_array_remove(members, i);
+        for (size_t i = members->nr; i-- > 0;) {
+            if (!members->members[i]->pending_restart)
+                selection_remove(members, i);
         }
     }
-    if (!cli_flag(cli, "any") || json_array_size(members) == 0)
+    if (!cli_flag(cli, "any") || members->nr == 0)
         return;
-    keep = (size_t)(cli_wall_us(cli) % json_array_size(members)); /* any one will do */
-    for (size_t i = json_array_size(members); i-- > 0;) {
+    keep = (size_t)(cli_wall_us(cli) % members->nr); /* any one will do */
+    for (size_t i = members->nr; i-- > 0;) {
         if (i != keep)
-            json_array_remove(members, i);
+            selection_remove(members, i);
     }
 }
 
-static int restart_members(const struct cli *cli, const struct cluster *c, json_t *members)
+static int restart_members(const struct cli *cli, const struct cluster *c, struct selection *members)
 {
     char scheduled[64], version[NAME_LEN];
     text_auto *body = NULL;
@@ -124,7 +124,7 @@ static int restart_members(const struct cli *cli, const struct cluster *c, json_
     if (rv != 0)
         return rv;
     restart_narrow(cli, members, scheduled);
-    if (json_array_size(members) == 0) {
+    if (members->nr == 0) {
         cli_say(cli, "No restart is pending on any of these members");
         return 0;
     }
@@ -137,20 +137,20 @@ static int restart_members(const struct cli *cli, const struct cluster *c, json_
     if (scheduled[0] == '\0')
         return restart_in_turn(cli, members, body);
     json_add_text(cli->result, "scheduled_at", scheduled);
-    EACH_ITEM(members, member)
+    EACH_SELECTED(members, member)
         rv |= restart_schedule(cli, member, body);
     return rv;
 }
 
 /* --pending is judged later, once the members have loaded the newest configuration. */
-static int rolling_members(const struct cli *cli, const struct cluster *c, const json_t *members)
+static int rolling_members(const struct cli *cli, const struct cluster *c, const struct selection *members)
 {
     char version[NAME_LEN] = "";
     int rv = cli_flag(cli, "pg-version") ? restart_version(cli, version, sizeof(version)) : 0;
 
     if (rv != 0)
         return rv;
-    EACH_ITEM(members, member) {
+    EACH_SELECTED(members, member) {
         if (member_is_leader(member))
             move_losses_warn(cli, c);
     }
@@ -162,7 +162,8 @@ int restart_verb(struct cli *cli)
 {
     bool rolling = cli_flag(cli, "rolling");
     cluster_auto c = {0};
-    json_auto_t *members = NULL, *starts = NULL;
+    struct selection members = {0};
+    json_auto_t *starts = NULL;
     const char *role;
     int rv = role_get(cli, "any", &role);
 
@@ -171,11 +172,11 @@ int restart_verb(struct cli *cli)
     if (rv == 0)
         rv = members_find(cli, role, &c, &members);
     if (rv == 0)
-        rv = witnesses_leave(cli, members);
+        rv = witnesses_leave(cli, &members);
     if (rv != 0)
         return rv;
     starts = server_starts(cli, &c);
-    rv = rolling ? rolling_members(cli, &c, members) : restart_members(cli, &c, members);
+    rv = rolling ? rolling_members(cli, &c, &members) : restart_members(cli, &c, &members);
     restarted_report(cli, &c, starts);
     return rv;
 }

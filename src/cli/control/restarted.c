@@ -11,16 +11,16 @@ json_t *server_starts(const struct cli *cli, const struct cluster *c)
     if (!cli_wants_result(cli))
         return NULL;
     starts = json_object();
-    EACH_ITEM(cluster_members(c), member) {
+    EACH_OF(c->api.members, c->api.members_nr, member) {
         call_auto call = {0};
         json_auto_t *status = NULL;
         char base[URL_LEN];
 
-        if (member_is(member, "state", "unreachable") || !member_base(member, base) ||
+        if (member->state == API_UNREACHABLE || !member_base(member, base) ||
             !cli_call(cli, base, "GET", "/patroni", NULL, CLI_PATIENT_MS, &call))
             continue;
         status = json_from_text(buf_cstr(&call.answer));
-        json_add(starts, member_text(member, "name"), json_string(member_text(status, "postmaster_start_time")));
+        json_add(starts, member->name, json_string(member_text(status, "postmaster_start_time")));
     }
     return starts;
 }

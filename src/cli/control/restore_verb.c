@@ -37,12 +37,12 @@ enum { RELOAD_MS = 60000 };
 struct restore {
     struct cli *cli;
     struct cluster cluster;
-    json_t *procedure; /* the newest restore; NULL none */
+    struct api_procedure procedure; /* the newest restore, if it is present */
 };
 
 static struct restore_arguments given(const struct restore *r)
 {
-    return restore_arguments_of(json_object_get(r->procedure, "arguments"));
+    return restore_arguments_of(r->procedure.arguments);
 }
 
 static const char *worker(const struct restore *r)
@@ -52,7 +52,7 @@ static const char *worker(const struct restore *r)
 
 static struct restore_data data(const struct restore *r)
 {
-    return restore_data_of(json_object_get(r->procedure, "data"));
+    return restore_data_of(r->procedure.data);
 }
 
 /* The database for which `restore table` has made the copy, if that lacks others; else NULL. */
@@ -63,17 +63,17 @@ static const char *only_database(const struct restore *r)
 
 static bool is_at(const struct restore *r, enum step_id step)
 {
-    return member_is(r->procedure, "step", step_name(step));
+    return same_text(r->procedure.step, step_name(step));
 }
 
 static bool in_progress(const struct restore *r)
 {
-    return member_is(r->procedure, "state", "running") || member_is(r->procedure, "state", "parked");
+    return procedure_is_open(&r->procedure);
 }
 
 static bool has_running_primary(const struct restore *r)
 {
-    return member_is(cluster_leader(&r->cluster), "state", "running");
+    return member_in_state(cluster_leader(&r->cluster), API_RUNNING);
 }
 
 static bool has_target(const struct cli *cli)
@@ -116,11 +116,11 @@ static int confirm(const struct restore *r, const char *question)
 /* A lost member whose PostgreSQL had stopped is still listed as "stopped", so its agent is asked. */
 static bool answers(const struct restore *r, const char *name)
 {
-    const json_t *member = cluster_member(&r->cluster, name);
+    const struct api_member *member = cluster_member(&r->cluster, name);
     char base[URL_LEN];
 
-    if (!member_is(member, "state", "stopped") || !member_base(member, base))
-        return member != NULL && !member_is(member, "state", "unreachable");
+    if (!member_in_state(member, API_STOPPED) || !member_base(member, base))
+        return member != NULL && member->state != API_UNREACHABLE;
     json_auto_t *raft = cli_get_json(r->cli, base, "/raft");
 
     return raft != NULL;
@@ -140,8 +140,7 @@ static void explain_former_data(const struct restore *r, const char *keeper)
         cli_say(r->cli,
                 "The switch %s the data directory of %s to DATA_DIR.restore-%llu on that host. It may be the LAST "
                 "copy of the former data.\nAn undo neither uses nor removes it; finish removes it.",
-                is_at(r, RESTORE_TRIAL) ? "has moved" : "moves", worker(r),
-                (unsigned long long)member_count(r->procedure, "id"));
+                is_at(r, RESTORE_TRIAL) ? "has moved" : "moves", worker(r), (unsigned long long)r->procedure.id);
     }
 }
 
@@ -173,12 +172,12 @@ static int status(struct restore *r)
     if (format_get(r->cli, &format) != 0)
         return 2;
     if (format == FORMAT_JSON || format == FORMAT_YAML) {
-        objects_print(r->cli->io.out, format, r->procedure != NULL ? json_incref(r->procedure) : json_object());
+        objects_print(r->cli->io.out, format, r->procedure.present ? api_procedure_json(&r->procedure) : json_object());
         return 0;
     }
-    if (member_is(r->procedure, "state", "running")) {
+    if (r->procedure.state == API_PROCEDURE_RUNNING) {
         cli_say(r->cli, "A restore is in progress on %s; follow it: pgquorum procedure attach", worker(r));
-    } else if (!member_is(r->procedure, "state", "parked")) {
+    } else if (r->procedure.state != API_PROCEDURE_PARKED) {
         cli_say(r->cli, "No restore is in progress.");
     } else if (is_at(r, RESTORE_READY) && only_database(r) != NULL) {
         cli_say(r->cli,
@@ -203,7 +202,7 @@ static int status(struct restore *r)
         cli_say(r->cli, "The cluster has switched to the data of %s. End the restore: pgquorum restore finish",
                 last_commit(r, time));
     }
-    if (member_is(r->procedure, "state", "parked") && is_at(r, RESTORE_TRIAL))
+    if (r->procedure.state == API_PROCEDURE_PARKED && is_at(r, RESTORE_TRIAL))
         explain_former_data(r, keeper);
     explain_caveat(r);
     return 0;
@@ -216,9 +215,9 @@ static int request(struct restore *r, enum procedure_request what, const char *q
     const char *name = request_name(what);
 
     if ((question != NULL && confirm(r, question) != 0) ||
-        procedure_steer(r->cli, &r->cluster, r->procedure, name) != 0 || refresh(r) != 0)
+        procedure_steer(r->cli, &r->cluster, &r->procedure, name) != 0 || refresh(r) != 0)
         return 1;
-    if (data(r).failed || member_is(r->procedure, "state", "running"))
+    if (data(r).failed || r->procedure.state == API_PROCEDURE_RUNNING)
         return cli_error(r->cli, "the %s is not complete; see `pgquorum restore status`", name);
     if ((what == SWITCH_REQUEST && data(r).switched_us == 0) || (what == UNDO_REQUEST && data(r).finished) ||
         (what == FINISH_REQUEST && !data(r).finished))
@@ -459,21 +458,21 @@ static int add_target(const struct cli *cli, const struct cluster *c, json_t *ar
     return json_object_set_new(arguments, "time_us", json_integer((json_int_t)time.us));
 }
 
-static bool may_restore(const json_t *member)
+static bool may_restore(const struct api_member *member)
 {
     return member != NULL && (member_is_leader(member) || member_may_lead(member));
 }
 
-static bool has_postgres(const json_t *member)
+static bool has_postgres(const struct api_member *member)
 {
-    return !member_is(member, "role", "witness");
+    return member->role != API_WITNESS;
 }
 
-static unsigned count(const struct restore *r, bool (*counts)(const json_t *member))
+static unsigned count(const struct restore *r, bool (*counts)(const struct api_member *member))
 {
     unsigned n = 0;
 
-    EACH_ITEM(cluster_members(&r->cluster), member)
+    EACH_OF(r->cluster.api.members, r->cluster.api.members_nr, member)
         n += counts(member);
     return n;
 }
@@ -486,14 +485,14 @@ static const char *choose_worker(const struct restore *r, bool in_place)
     const char *best = "";
     int best_score = -1;
 
-    EACH_ITEM(cluster_members(&r->cluster), member) {
+    EACH_OF(r->cluster.api.members, r->cluster.api.members_nr, member) {
         const char *own = r->cli->config->name;
-        int score = 16 * answers(r, member_text(member, "name")) +
-                    8 * (member_is(member, "name", last_holder(r)) != in_place) + 4 * member_is_ready(member) +
-                    2 * !member_flag(member, "vote_withheld") + (own != NULL && member_is(member, "name", own));
+        int score = 16 * answers(r, member->name) + 8 * (same_text(member->name, last_holder(r)) != in_place) +
+                    4 * member_is_ready(member) + 2 * !member->vote_withheld +
+                    (own != NULL && same_text(member->name, own));
 
-        if (may_restore(member) && !member_is(member, "state", "unreachable") && score > best_score) {
-            best = member_text(member, "name");
+        if (may_restore(member) && member->state != API_UNREACHABLE && score > best_score) {
+            best = member->name;
             best_score = score;
         }
     }
@@ -622,7 +621,7 @@ static int find(struct restore *r)
  * or the only standby. A standby that is overwritten goes on from the copy, and so needs all databases. */
 static int prepare_for_table(struct restore *r, json_t *arguments, uint64_t database_oid)
 {
-    const json_t *own = cluster_member(&r->cluster, r->cli->config->name);
+    const struct api_member *own = cluster_member(&r->cluster, r->cli->config->name);
     unsigned other_standbys = count(r, member_is_ready) - (own != NULL && member_is_ready(own));
     bool in_place = cli_flag(r->cli, "in-place");
 
@@ -708,17 +707,15 @@ static int restore_table(struct restore *r)
 
 /* ---- after init --from-backup ---- */
 
-static bool awaits_workers(const json_t *member)
+static bool awaits_workers(const struct api_member *member)
 {
-    const json_t *pending = json_object_get(member, "pending_restart_reason");
-
-    return member_is(json_object_get(pending, "max_worker_processes"), "old_value", "0");
+    return member_is(json_object_get(member->pending_restart_reason, "max_worker_processes"), "old_value", "0");
 }
 
 /* A server that is down gets the setting at its start. */
-static bool has_not_reloaded(const json_t *member)
+static bool has_not_reloaded(const struct api_member *member)
 {
-    bool runs = member_is(member, "state", "running") || member_is(member, "state", "streaming");
+    bool runs = member->state == API_RUNNING || member->state == API_STREAMING;
 
     return has_postgres(member) && runs && !awaits_workers(member);
 }
@@ -736,10 +733,12 @@ static int configure_workers(struct restore *r)
         return cli_error(r->cli, "the cluster refuses the change: %s", buf_cstr(&call.answer));
     wait = wait_begin(r->cli, "the members to load the change", RELOAD_MS, PROCEDURE_POLL_MS);
     do {
-        json_t *document = cli_get_json(r->cli, r->cluster.base, "/cluster");
+        json_t *answer = cli_get_json(r->cli, r->cluster.base, "/cluster");
 
-        if (document != NULL)
-            json_replace(&r->cluster.document, document);
+        if (answer != NULL) {
+            json_document_close(&r->cluster.api);
+            r->cluster.api = api_cluster_take(answer);
+        }
         if (count(r, has_not_reloaded) == 0)
             return 0;
     } while (wait_again(&wait));
@@ -752,7 +751,7 @@ static int allow_jobs(struct restore *r)
 {
     const json_t *postgresql = json_object_get(json_object_get(r->cluster.state, "config"), "postgresql");
     bool configured = postgresql_flag(NULL, postgresql, "background_workers");
-    json_auto_t *members = json_array();
+    struct selection members = {0};
 
     if (configured && count(r, awaits_workers) == 0) {
         cli_say(r->cli, "Background jobs are allowed already.");
@@ -762,11 +761,11 @@ static int allow_jobs(struct restore *r)
                     "PostgreSQL restarts on each member in turn.");
     if (confirm(r, "Allow background jobs?") != 0 || (!configured && configure_workers(r) != 0))
         return 1;
-    EACH_ITEM(cluster_members(&r->cluster), member) {
+    EACH_OF(r->cluster.api.members, r->cluster.api.members_nr, member) {
         if (awaits_workers(member))
-            json_array_append(members, member);
+            selection_add(&members, member);
     }
-    return restart_in_turn(r->cli, members, "{}");
+    return restart_in_turn(r->cli, &members, "{}");
 }
 
 static bool usage_fits(const struct cli *cli, int (*run)(struct restore *r))
@@ -814,7 +813,7 @@ int restore_verb(struct cli *cli)
         rv = cli_error(cli, "no restore is in progress");
     if (rv == 0)
         rv = action->run(&r);
-    json_decref(r.procedure);
+    json_document_close(&r.procedure);
     cluster_close(&r.cluster);
     return rv;
 }

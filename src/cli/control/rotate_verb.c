@@ -193,8 +193,8 @@ static int confirm(const struct cli *cli, const struct cluster *c, const bool pa
     if (cli_flag(cli, "force"))
         return 0;
     cli_say(cli, "These members get the new secrets. Remove first any that you do not know:");
-    EACH_ITEM(cluster_members(c), member)
-        cli_say(cli, "  %-20s %s", member_text(member, "name"), member_text(member, "api_url"));
+    EACH_OF(c->api.members, c->api.members_nr, member)
+        cli_say(cli, "  %-20s %s", member->name, member->api_url);
     if (prompt_confirm(cli, &yes,
                        "Rotate? Your own programs are locked out if they use an old secret, such as the "
                        "API password or the replication role") != 0)
@@ -242,7 +242,8 @@ static void conclude(const struct cli *cli, const struct cluster *c, const json_
 int rotate_verb(struct cli *cli)
 {
     bool parts[ROTATION_PARTS] = {false};
-    json_auto_t *arguments = NULL, *last = NULL;
+    json_auto_t *arguments = NULL;
+    document_auto struct api_procedure last = {0};
     cluster_auto c = {0};
     int rv = choose_parts(cli, parts);
 

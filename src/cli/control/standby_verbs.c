@@ -26,19 +26,40 @@ static bool is_behind(struct site a, struct site b)
     return a.timeline != b.timeline ? a.timeline < b.timeline : a.lsn < b.lsn;
 }
 
-/* The primary among the servers of `where` ("host" and "port", also lists), or else the one with the most WAL. */
-static struct site site_read(const struct cli *cli, const json_t *where)
+struct servers {
+    const char *hosts; /* may be a list */
+    const char *ports; /* likewise; NULL: all have `port` */
+    int port;
+    enum server_kind kind;
+};
+
+static struct servers servers_of_member(const struct api_member *member)
 {
-    const json_t *given = json_given(where, "port");
-    json_auto_t *number = json_sprintf("%d", given != NULL ? (int)json_integer_value(given) : 5432);
-    const char *ports = json_string_value(json_is_string(given) ? given : number);
+    return (struct servers){.hosts = member->host, .port = member->port != 0 ? (int)member->port : 5432, .kind = SERVER_MEMBER};
+}
+
+/* Of the section standby_cluster. */
+static struct servers servers_of_section(const json_t *section)
+{
+    const json_t *port = json_given(section, "port");
+
+    return (struct servers){.hosts = member_text(section, "host"),
+                            .ports = json_string_value(port),
+                            .port = port != NULL ? (int)json_integer_value(port) : 5432,
+                            .kind = SERVER_REMOTE};
+}
+
+/* The primary among these servers, or else the one with the most WAL. */
+static struct site site_read(const struct cli *cli, struct servers where)
+{
+    json_auto_t *number = json_sprintf("%d", where.port);
+    const char *ports = where.ports != NULL ? where.ports : json_string_value(number);
     const struct config_role *role = &cli->config->postgresql.replication;
-    enum server_kind server = json_given(where, "name") != NULL ? SERVER_MEMBER : SERVER_REMOTE;
     char host[ADDR_LEN], port[PORT_LEN];
     struct site best = {0}, site;
 
-    for (unsigned i = 0; !best.primary && conninfo_host(member_text(where, "host"), ports, i, host, port); i++) {
-        struct login login = {.role = role, .host = host, .port = atoi(port), .server = server};
+    for (unsigned i = 0; !best.primary && conninfo_host(where.hosts, ports, i, host, port); i++) {
+        struct login login = {.role = role, .host = host, .port = atoi(port), .server = where.kind};
         conn_auto *conn = connect_as(cli->config, login);
         result_auto *mode = NULL, *id = NULL;
 
@@ -56,7 +77,7 @@ static struct site site_read(const struct cli *cli, const json_t *where)
 }
 
 /* Why the standby `where`, last seen as `site`, may lack WAL up to `end`, or NULL. It gets some time to receive that. */
-static const char *site_lack(const struct cli *cli, const json_t *where, struct site site, struct site end)
+static const char *site_lack(const struct cli *cli, struct servers where, struct site site, struct site end)
 {
     struct wait wait = wait_begin(cli, "the standby cluster to receive all WAL", CATCH_UP_MS, STANDBY_POLL_MS);
 
@@ -74,15 +95,15 @@ static const char *site_lack(const struct cli *cli, const json_t *where, struct 
 }
 
 /* Returns the exit code. A promotion must work when the other site is lost, so it refuses only a loss that it can see. */
-static int check_loss(const struct cli *cli, const json_t *leader, const json_t *remote, struct site there, bool demote)
+static int check_loss(const struct cli *cli, const struct api_member *leader, const json_t *remote, struct site there, bool demote)
 {
-    struct site here = site_read(cli, leader);
+    struct site here = site_read(cli, servers_of_member(leader));
     const char *lack = NULL;
 
     if (demote && json_given(remote, "host") != NULL && !(there.primary && there.system_id == here.system_id))
-        lack = site_lack(cli, remote, there, here);
+        lack = site_lack(cli, servers_of_section(remote), there, here);
     else if (!demote && !there.primary && is_behind(here, there))
-        lack = site_lack(cli, leader, here, there);
+        lack = site_lack(cli, servers_of_member(leader), here, there);
     if (lack != NULL)
         return cli_error(cli, "Commits could be lost: %s. Nothing was changed. Repair the replication and try again, "
                               "or use --accept-data-loss", lack);
@@ -92,10 +113,9 @@ static int check_loss(const struct cli *cli, const json_t *leader, const json_t 
     return 0;
 }
 
-static bool state_is_good(const json_t *member, bool standby)
+static bool state_is_good(const struct api_member *member, bool standby)
 {
-    return member_is(member, "state", "running") ||
-           (standby && (member_is(member, "state", "streaming") || member_is(member, "state", "in archive recovery")));
+    return standby ? member_is_up(member) : member->state == API_RUNNING;
 }
 
 /* Until the leader has the role that was asked for, and the one before runs again. Interrupting the wait changes nothing. */
@@ -107,22 +127,23 @@ static void standby_wait(struct cli *cli, const char *name, bool demote, const c
 
     while (!done && wait_again(&wait)) {
         cluster_auto c = {0};
-        const json_t *leader, *previous;
+        const struct api_member *leader, *previous;
         char more[96] = "";
 
         if (cluster_find(cli, name, &c) != 0)
             continue;
         leader = cluster_leader(&c);
-        done = member_is(leader, "role", demote ? "standby_leader" : "leader") && state_is_good(leader, demote);
-        previous = demote && leader != NULL && !member_is(leader, "name", before) ? cluster_member(&c, before) : NULL;
+        done = member_in_role(leader, demote ? API_STANDBY_LEADER : API_LEADER) && state_is_good(leader, demote);
+        previous = demote && leader != NULL && !same_text(member_name(leader), before) ? cluster_member(&c, before) : NULL;
         if (previous != NULL) {
-            snprintf(more, sizeof(more), ", previous leader state: '%.64s'", member_text(previous, "state"));
+            snprintf(more, sizeof(more), ", previous leader state: '%.64s'", previous->state_text);
             done = done && state_is_good(previous, true);
         }
         cli_timestamp(cli, 0, stamp, sizeof(stamp));
         cli_say(cli, "%s cluster is unlocked: %s, leader role: %s, leader state: %s%s", stamp,
-                leader == NULL ? "True" : "False", member_is(leader, "role", "leader") ? "primary" : member_text(leader, "role"),
-                member_text(leader, "state"), more);
+                leader == NULL ? "True" : "False",
+                leader == NULL ? "" : leader->role == API_LEADER ? "primary" : leader->role_text,
+                leader == NULL ? "" : leader->state_text, more);
         if (done) {
             cli_say(cli, "%s cluster is successfully %s", stamp, demote ? "demoted" : "promoted");
             cluster_print(cli, &c, FORMAT_PRETTY, false);
@@ -176,8 +197,8 @@ static int standby_change(struct cli *cli, const char *name, const struct cluste
 {
     bool demote = section != NULL, checks = !cli_flag(cli, "accept-data-loss"), sure = true;
     const json_t *remote = demote ? section : json_object_get(json_object_get(c->state, "config"), "standby_cluster");
-    const json_t *leader = cluster_leader(c);
-    struct site there = checks && json_given(remote, "host") != NULL ? site_read(cli, remote) : (struct site){0};
+    const struct api_member *leader = cluster_leader(c);
+    struct site there = checks && json_given(remote, "host") != NULL ? site_read(cli, servers_of_section(remote)) : (struct site){0};
     const char *lack;
     int rv;
 
@@ -190,9 +211,9 @@ static int standby_change(struct cli *cli, const char *name, const struct cluste
         rv = cli_error(cli, "Aborted cluster %s", demote ? "demotion" : "promotion");
     if (rv != 0 || (rv = standby_patch(cli, c, section)) != 0)
         return rv;
-    standby_wait(cli, name, demote, member_text(leader, "name"));
+    standby_wait(cli, name, demote, member_name(leader));
     /* Clients have written since the check. The former primary runs again, and has all of that. */
-    lack = demote && there.system_id != 0 && !there.primary ? site_lack(cli, remote, there, site_read(cli, leader)) : NULL;
+    lack = demote && there.system_id != 0 && !there.primary ? site_lack(cli, servers_of_section(remote), there, site_read(cli, servers_of_member(leader))) : NULL;
     return lack == NULL ? 0 : cli_error(cli, "This cluster is demoted, but its last commits could be lost: %s. Do not "
                                              "promote the other cluster until it has them, or run `pgquorum "
                                              "promote-cluster` here to accept writes again", lack);
@@ -215,7 +236,7 @@ static int standby_run(struct cli *cli, bool demote)
         return rv;
     if (cluster_leader(&c) == NULL)
         return cli_error(cli, "Cluster has no leader, %s is not possible", demote ? "demotion" : "promotion");
-    if (member_is(cluster_leader(&c), "role", "standby_leader") == demote)
+    if (member_in_role(cluster_leader(&c), API_STANDBY_LEADER) == demote)
         return cli_error(cli, "Cluster is already in the required state");
     return standby_change(cli, name, &c, section);
 }

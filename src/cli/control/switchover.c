@@ -31,7 +31,7 @@ static bool forced(const struct cli *cli)
 
 static int order_leader(const struct cli *cli, const struct cluster *c, struct order *o)
 {
-    const json_t *leader = cluster_leader(c);
+    const struct api_member *leader = cluster_leader(c);
     const char *given = cli_text(cli, "leader"), *name;
     bool standby;
 
@@ -41,8 +41,8 @@ static int order_leader(const struct cli *cli, const struct cluster *c, struct o
         return cli_error(cli, "This cluster has no leader");
     if (given == NULL)
         given = cli_text(cli, "primary");
-    name = member_text(leader, "name");
-    standby = strcmp(member_text(leader, "role"), "standby_leader") == 0;
+    name = member_name(leader);
+    standby = member_in_role(leader, API_STANDBY_LEADER);
     snprintf(o->leader, sizeof(o->leader), "%s", given != NULL ? given : name);
     if (given == NULL && !forced(cli) && !cli_flag(cli, "site") &&
         prompt_text(cli, standby ? "Standby Leader" : "Primary", name, o->leader,
@@ -53,14 +53,14 @@ static int order_leader(const struct cli *cli, const struct cluster *c, struct o
     return 0;
 }
 
-static bool in_site(const struct order *o, const json_t *member)
+static bool in_site(const struct order *o, const struct api_member *member)
 {
-    return o->site == NULL || member_is(member, "site", o->site);
+    return o->site == NULL || same_text(member->site, o->site);
 }
 
 static bool site_exists(const struct cluster *c, const struct order *o)
 {
-    EACH_ITEM(cluster_members(c), member) {
+    EACH_OF(c->api.members, c->api.members_nr, member) {
         if (in_site(o, member))
             return true;
     }
@@ -73,11 +73,11 @@ static size_t candidates_text(const struct cluster *c, const struct order *o, ch
     size_t n = 0, at = 0;
 
     at += (size_t)snprintf(ret, len, "Candidate [");
-    EACH_ITEM(cluster_members(c), member) {
+    EACH_OF(c->api.members, c->api.members_nr, member) {
         if (!member_may_lead(member) || !in_site(o, member) || at + NAME_LEN + 8 > len)
             continue;
         at += (size_t)snprintf(ret + at, len - at, "%s'%s'", n > 0 ? ", " : "",
-                               member_text(member, "name"));
+                               member->name);
         n++;
     }
     snprintf(ret + at, len - at, "]");
@@ -86,7 +86,7 @@ static size_t candidates_text(const struct cluster *c, const struct order *o, ch
 
 static int order_candidate(const struct cli *cli, const struct cluster *c, struct order *o)
 {
-    const json_t *leader = cluster_leader(c), *member;
+    const struct api_member *leader = cluster_leader(c), *member;
     const char *given = cli_text(cli, "candidate");
     char question[MEMBERS_MAX * (NAME_LEN + 4)];
 
@@ -99,13 +99,13 @@ static int order_candidate(const struct cli *cli, const struct cluster *c, struc
         prompt_text(cli, question, "", o->candidate, sizeof(o->candidate)) != 0)
         return 1;
     if (o->candidate[0] == '\0' && !o->failover && o->site != NULL &&
-        !recorded_release_is_upgraded(c->state, member_text(leader, "name")))
+        !recorded_release_is_upgraded(c->state, member_name(leader)))
         return cli_error(cli, "The leader's agent is not upgraded yet, and would ignore --site; add --candidate");
     if (o->candidate[0] == '\0')
         return o->failover
                    ? cli_error(cli, "Failover could be performed only to a specific candidate")
                    : 0;
-    if (leader != NULL && strcmp(o->candidate, member_text(leader, "name")) == 0)
+    if (leader != NULL && strcmp(o->candidate, member_name(leader)) == 0)
         return cli_error(cli, "Member %s is already the leader of cluster %s", o->candidate,
                          c->name);
     member = cluster_member(c, o->candidate);
@@ -120,9 +120,10 @@ static int order_candidate(const struct cli *cli, const struct cluster *c, struc
 /* Warns unless the cluster confirms that the candidate has every acknowledged commit. Returns whether it warned. */
 static bool warn_of_data_loss(const struct cli *cli, const struct cluster *c, const struct order *o)
 {
-    cluster_auto explained = {.document = cli_get_json(cli, c->base, "/explain")};
-    const json_t *row = cluster_member(&explained, o->candidate);
-    json_int_t lag = json_integer_value(json_object_get(cluster_member(c, o->candidate), "lag"));
+    json_auto_t *explained = cli_get_json(cli, c->base, "/explain");
+    const json_t *row = json_find_named(json_object_get(explained, "members"), o->candidate);
+    const struct api_member *candidate = cluster_member(c, o->candidate);
+    int64_t lag = candidate != NULL ? candidate->lag.value : 0;
     bool risk = !json_is_true(json_object_get(row, "has_all_commits"));
 
     if (risk)
@@ -137,11 +138,11 @@ static bool warn_of_data_loss(const struct cli *cli, const struct cluster *c, co
 /* Without a named candidate, such a member is chosen only if no other is eligible. */
 static void warn_of_candidates(const struct cli *cli, const struct cluster *c, const struct order *o)
 {
-    EACH_ITEM(cluster_members(c), member) {
-        const char *name = member_text(member, "name"), *cause = member_text(member, "cannot_serve");
+    EACH_OF(c->api.members, c->api.members_nr, member) {
+        const char *name = member->name, *cause = member->cannot_serve;
         bool any = o->candidate[0] == '\0';
 
-        if (cause[0] == '\0' && json_given(member, "damaged_pages") != NULL)
+        if (cause[0] == '\0' && member->damaged_pages[0] != '\0')
             cause = "it has damaged pages";
         if (cause[0] != '\0' && (any ? member_may_lead(member) && in_site(o, member) : strcmp(name, o->candidate) == 0))
             cli_say_warning(cli, "%s cannot serve the data correctly: %s.%s", name, cause,
@@ -152,7 +153,7 @@ static void warn_of_candidates(const struct cli *cli, const struct cluster *c, c
 /* With asynchronous replication every failover has this risk, and the final confirmation is the question about it. */
 static int order_data_loss(const struct cli *cli, const struct cluster *c, const struct order *o)
 {
-    bool asynchronous = strcmp(member_text(cluster_member(c, o->candidate), "role"), "replica") == 0, sure;
+    bool asynchronous = member_in_role(cluster_member(c, o->candidate), API_REPLICA), sure;
     int rv;
 
     if (!o->failover || !warn_of_data_loss(cli, c, o) || forced(cli) || !json_is_object(json_object_get(c->state, "sync")))
@@ -170,14 +171,14 @@ static void announce_wait(const struct cli *cli, const struct cluster *c)
     const json_t *replication = json_object_get(explained, "replication");
 
     if (member_flag(replication, "needs_standby") && member_count(replication, "streaming") == 1) {
-        cli_say(cli, COMMITS_WAIT, member_text(cluster_leader(c), "name"));
-        result_warn(cli, COMMITS_WAIT, member_text(cluster_leader(c), "name"));
+        cli_say(cli, COMMITS_WAIT, member_name(cluster_leader(c)));
+        result_warn(cli, COMMITS_WAIT, member_name(cluster_leader(c)));
     }
 }
 
 static int order_confirm(const struct cli *cli, const struct cluster *c, const struct order *o)
 {
-    const json_t *leader = cluster_leader(c);
+    const struct api_member *leader = cluster_leader(c);
     bool scheduled = o->scheduled[0] != '\0', sure;
     int rv;
 
@@ -187,7 +188,7 @@ static int order_confirm(const struct cli *cli, const struct cluster *c, const s
                         scheduled ? "schedule " : "", o->action, scheduled ? " of" : "", c->name,
                         scheduled ? " at " : "", o->scheduled,
                         leader != NULL ? ", demoting current leader " : "",
-                        leader != NULL ? member_text(leader, "name") : "");
+                        leader != NULL ? member_name(leader) : "");
     if (rv != 0)
         return rv;
     return sure ? 0 : cli_error(cli, "Aborting %s%s", scheduled ? "scheduled " : "", o->action);
@@ -244,7 +245,7 @@ static const char *title_case(const struct order *o)
 
 static int order_send(const struct cli *cli, const struct cluster *c, const struct order *o)
 {
-    const json_t *leader = cluster_leader(c);
+    const struct api_member *leader = cluster_leader(c);
     call_auto call = {0};
     text_auto *body = order_body(o);
     char stamp[64];
@@ -280,10 +281,10 @@ static int order_send(const struct cli *cli, const struct cluster *c, const stru
  * neither, but it can be scheduled, stay within the primary's site, and move the leader of a standby cluster. */
 static bool needs_procedure(const struct cli *cli, const struct cluster *c, const struct order *o)
 {
-    const json_t *leader = cluster_leader(c);
+    const struct api_member *leader = cluster_leader(c);
 
     return !o->failover && o->site != NULL && cli_text(cli, "scheduled") == NULL && !in_site(o, leader) &&
-           !member_is(leader, "role", "standby_leader");
+           !member_in_role(leader, API_STANDBY_LEADER);
 }
 
 static int order_site(const struct cli *cli, const struct cluster *c, struct order *o)
@@ -327,11 +328,11 @@ static int order_member(const struct cli *cli, const struct cluster *c, struct o
  * look like a failure in the final table. A paused cluster may leave it stopped. */
 static bool is_rejoining(const struct cluster *c, const struct order *o)
 {
-    const json_t *former = cluster_member(c, o->leader);
+    const struct api_member *former = cluster_member(c, o->leader);
 
-    if (former == NULL || o->scheduled[0] != '\0' || member_flag(c->document, "pause"))
+    if (former == NULL || o->scheduled[0] != '\0' || c->api.pause)
         return false;
-    return !member_is_leader(former) && !member_is(former, "state", "streaming");
+    return !member_is_leader(former) && !member_in_state(former, API_STREAMING);
 }
 
 static int show_outcome(struct cli *cli, const char *name, const struct order *o)
@@ -347,7 +348,7 @@ static int show_outcome(struct cli *cli, const char *name, const struct order *o
     if (rv != 0)
         return rv;
     cluster_print(cli, &c, FORMAT_PRETTY, false);
-    json_add_text(cli->result, "leader", member_text(cluster_leader(&c), "name"));
+    json_add_text(cli->result, "leader", member_name(cluster_leader(&c)));
     if (is_rejoining(&c, o)) {
         cli_say(cli, NOT_REJOINED, o->leader);
         result_warn(cli, NOT_REJOINED, o->leader);
@@ -373,7 +374,7 @@ static int order_run(struct cli *cli, bool failover)
         rv = order_leader(cli, &c, &order);
     if (rv != 0)
         return rv;
-    json_add_text(cli->result, "former_leader", member_text(cluster_leader(&c), "name"));
+    json_add_text(cli->result, "former_leader", member_name(cluster_leader(&c)));
     if (!failover) /* that waits for no member */
         starts = server_starts(cli, &c);
     rv = needs_procedure(cli, &c, &order) ? order_site(cli, &c, &order) : order_member(cli, &c, &order);

@@ -13,17 +13,17 @@
 struct upgrade {
     struct cli *cli;
     struct cluster cluster;
-    json_t *procedure; /* the newest upgrade; NULL none */
+    struct api_procedure procedure; /* the newest upgrade, if it is present */
 };
 
 static struct upgrade_arguments given(const struct upgrade *u)
 {
-    return upgrade_arguments_of(json_object_get(u->procedure, "arguments"));
+    return upgrade_arguments_of(u->procedure.arguments);
 }
 
 static struct upgrade_data data(const struct upgrade *u)
 {
-    return upgrade_data_of(json_object_get(u->procedure, "data"));
+    return upgrade_data_of(u->procedure.data);
 }
 
 static unsigned old_major(const struct upgrade *u)
@@ -43,12 +43,12 @@ static const char *keeper(const struct upgrade *u)
 
 static bool is_open(const struct upgrade *u)
 {
-    return member_is(u->procedure, "state", "running") || member_is(u->procedure, "state", "parked");
+    return procedure_is_open(&u->procedure);
 }
 
 static bool is_at(const struct upgrade *u, enum step_id step)
 {
-    return member_is(u->procedure, "step", step_name(step));
+    return same_text(u->procedure.step, step_name(step));
 }
 
 static const json_t *transition(const struct upgrade *u)
@@ -87,8 +87,8 @@ static int status(struct upgrade *u)
     if (format_get(u->cli, &format) != 0)
         return 2;
     if (format == FORMAT_JSON || format == FORMAT_YAML) {
-        objects_print(u->cli->io.out, format, u->procedure != NULL ? json_incref(u->procedure) : json_object());
-    } else if (member_is(u->procedure, "state", "running")) {
+        objects_print(u->cli->io.out, format, u->procedure.present ? api_procedure_json(&u->procedure) : json_object());
+    } else if (u->procedure.state == API_PROCEDURE_RUNNING) {
         cli_say(u->cli, "An upgrade to PostgreSQL %u is in progress; follow it: pgquorum procedure attach",
                 new_major(u));
     } else if (is_open(u) && is_at(u, UPGRADE_READY)) {
@@ -121,9 +121,9 @@ static int status(struct upgrade *u)
 
 static int request(struct upgrade *u, enum procedure_request what)
 {
-    if (procedure_steer(u->cli, &u->cluster, u->procedure, request_name(what)) != 0 || refresh(u) != 0)
+    if (procedure_steer(u->cli, &u->cluster, &u->procedure, request_name(what)) != 0 || refresh(u) != 0)
         return 1;
-    if (data(u).refused || (member_is(u->procedure, "state", "running") && !is_at(u, UPGRADE_TRIAL)))
+    if (data(u).refused || (u->procedure.state == API_PROCEDURE_RUNNING && !is_at(u, UPGRADE_TRIAL)))
         return cli_error(u->cli, "the upgrade has not completed this step; see `pgquorum upgrade status`");
     if (data(u).stanza_due) {
         return cli_error(u->cli, "the version has changed, but pgBackRest's stanza has not, so archiving fails; the "
@@ -191,9 +191,9 @@ static int rollback(struct upgrade *u)
 
 /* ---- the start ---- */
 
-static bool can_follow(const json_t *member)
+static bool can_follow(const struct api_member *member)
 {
-    return member_is_ready(member) && !member_flag(member, "replay_held");
+    return member_is_ready(member) && !member->replay_held;
 }
 
 /* Counts the standbys that may lead, except this one, and that could confirm the new version's commits. */
@@ -201,9 +201,9 @@ static unsigned other_standbys(const struct upgrade *u, const char *name)
 {
     unsigned n = 0;
 
-    EACH_ITEM(cluster_members(&u->cluster), member) {
-        n += can_follow(member) && !member_tag(member, "nosync") && !member_is(member, "name", name) &&
-             !member_in_standby_site(u->cluster.document, member);
+    EACH_OF(u->cluster.api.members, u->cluster.api.members_nr, member) {
+        n += can_follow(member) && !member->tags.nosync && !same_text(member->name, name) &&
+             !member_in_standby_site(&u->cluster.api, member);
     }
     return n;
 }
@@ -214,9 +214,9 @@ static const char *choose_keeper(const struct upgrade *u)
 {
     const char *best = "";
 
-    EACH_ITEM(cluster_members(&u->cluster), member) {
-        if (can_follow(member) && (best[0] == '\0' || other_standbys(u, member_text(member, "name")) > 0))
-            best = member_text(member, "name");
+    EACH_OF(u->cluster.api.members, u->cluster.api.members_nr, member) {
+        if (can_follow(member) && (best[0] == '\0' || other_standbys(u, member->name) > 0))
+            best = member->name;
     }
     return best;
 }
@@ -307,11 +307,11 @@ static int convert(struct upgrade *u)
     if (!confirmed(u, "Upgrade?"))
         return cancel(u) != 0 ? 1 : cli_error(u->cli, "not confirmed; nothing was changed");
     if (request(u, CONFIRM_REQUEST) != 0) {
-        if (member_is(u->procedure, "state", "parked"))
+        if (u->procedure.state == API_PROCEDURE_PARKED)
             (void)judge_indexes(u);
         return 1;
     }
-    if (member_is(u->procedure, "state", "failed") || member_is(u->procedure, "state", "canceled"))
+    if (u->procedure.state == API_PROCEDURE_FAILED || u->procedure.state == API_PROCEDURE_CANCELED)
         return cli_error(u->cli, "the cluster stays on PostgreSQL %u; nothing was lost", old_major(u));
     if (!is_open(u))
         cli_say(u->cli, "The upgrade to PostgreSQL %u is finished.", new_major(u));
@@ -326,7 +326,7 @@ static int start(struct upgrade *u)
     json_auto_t *arguments = json_object();
     int rv = read_options(u, arguments);
 
-    if (rv == 0 && member_is(u->procedure, "state", "parked") && is_at(u, UPGRADE_READY))
+    if (rv == 0 && u->procedure.state == API_PROCEDURE_PARKED && is_at(u, UPGRADE_READY))
         rv = cancel(u);
     if (rv == 0 && is_open(u))
         rv = cli_error(u->cli, "another upgrade has not ended; see `pgquorum upgrade status`");
@@ -368,7 +368,7 @@ int upgrade_verb(struct cli *cli)
         rv = cli_error(cli, "no upgrade is in progress");
     if (rv == 0)
         rv = action->run(&u);
-    json_decref(u.procedure);
+    json_document_close(&u.procedure);
     cluster_close(&u.cluster);
     return rv;
 }

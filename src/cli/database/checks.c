@@ -267,7 +267,7 @@ void contents_choose_locale(struct import *im)
 
 /* Asks a member which of the needs it cannot meet; NULL without an answer. A member that is down must not prevent an
  * import, and checks itself when it returns. */
-static json_t *unmet_needs(struct setup *s, const json_t *member, const char *needs)
+static json_t *unmet_needs(struct setup *s, const struct api_member *member, const char *needs)
 {
     struct wait wait = wait_begin(s->cli, "a member to check its locales and extensions", ASK_MS, ASK_PAUSE_MS);
     char base[URL_LEN];
@@ -287,7 +287,7 @@ static json_t *unmet_needs(struct setup *s, const json_t *member, const char *ne
     setup_warn(s,
                "the locales and extensions of %s were not checked, because it does not answer. Run "
                "`pgquorum doctor` when it is back",
-               member_text(member, "name"));
+               member->name);
     return NULL;
 }
 
@@ -310,11 +310,11 @@ static void check_needs(struct setup *s, const struct cluster *c, const json_t *
     buf_auto text = {.max = STATEMENT_MAX};
     bool locales = false, extensions = false;
 
-    EACH_ITEM(cluster_members(c), member) {
-        json_auto_t *answer = member_is(member, "role", "witness") ? NULL : unmet_needs(s, member, body);
+    EACH_OF(c->api.members, c->api.members_nr, member) {
+        json_auto_t *answer = member->role == API_WITNESS ? NULL : unmet_needs(s, member, body);
 
         EACH_ITEM(json_object_get(answer, "unmet"), need) {
-            buf_printf(&text, "    %s: %s\n", member_text(member, "name"), member_text(need, "error"));
+            buf_printf(&text, "    %s: %s\n", member->name, member_text(need, "error"));
             locales |= member_is(need, "kind", "locales");
             extensions |= member_is(need, "kind", "extensions");
         }

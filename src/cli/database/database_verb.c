@@ -266,10 +266,10 @@ static int run_subcommand(struct setup *s)
         return setup_fail(s, SETUP_FAILED, "a witness has no database passwords; run this on a database host");
     if (need_release(s) != 0)
         return SETUP_FAILED;
-    c.document = setup_get(s, "/cluster");
+    c.api = api_cluster_take(setup_get(s, "/cluster"));
     c.state = setup_get(s, "/state");
-    s->running = c.document != NULL;
-    if (chosen->always_writes && member_is(cluster_leader(&c), "role", "standby_leader"))
+    s->running = c.api.present;
+    if (chosen->always_writes && member_in_role(cluster_leader(&c), API_STANDBY_LEADER))
         return setup_fail(s, SETUP_FAILED, STANDBY_CLUSTER_READ_ONLY);
     return chosen->run(s, &c, chosen->argument != NULL ? args->texts[1] : NULL);
 }

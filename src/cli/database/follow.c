@@ -72,11 +72,11 @@ void follow_await_agents(struct import *im)
 void follow_report(struct import *im)
 {
     struct setup *s = im->setup;
-    cluster_auto now = {.document = setup_get(s, "/cluster")};
+    cluster_auto now = {.api = api_cluster_take(setup_get(s, "/cluster"))};
 
     s->changed = true;
     json_add_text(s->result, "slot", im->follow.name);
-    if (json_given(cluster_leader(&now), "subscriptions_at_risk") != NULL)
+    if (cluster_leader(&now) != NULL && cluster_leader(&now)->subscriptions_at_risk != NULL)
         setup_warn(s, "the subscription waits for no standby, so a failover voids this import. A switchover does not");
     setup_say(s,
               "The copy is loaded, and now follows the source. `pgquorum database list` shows its lag.\n"
@@ -228,9 +228,9 @@ static bool standby_has_all(struct import *im)
     json_auto_t *members = json_array();
     text_auto *names = NULL;
 
-    EACH_ITEM(cluster_members(im->cluster), member) {
-        if (member_is_leader(member) || (!member_is(member, "role", "witness") && !member_is_read_replica(member)))
-            json_array_append(members, json_object_get(member, "name"));
+    EACH_OF(im->cluster->api.members, im->cluster->api.members_nr, member) {
+        if (member_is_leader(member) || (member->role != API_WITNESS && !member_is_read_replica(member)))
+            json_array_append_new(members, json_string(member->name));
     }
     if (json_array_size(members) == 1)
         return true;
@@ -264,7 +264,7 @@ void follow_report_end(struct import *im)
 /* A session in the subscription's database. That of a handover admits nobody so far. */
 static bool open_home(struct import *im, struct db *home)
 {
-    cluster_auto now = {.document = setup_get(im->setup, "/cluster")};
+    cluster_auto now = {.api = api_cluster_take(setup_get(im->setup, "/cluster"))};
     result_auto *found = DB_TRY(&im->control,
                                 "SELECT datname FROM pg_subscription"
                                 " JOIN pg_database d ON d.oid = subdbid WHERE subname = $1",

@@ -35,7 +35,7 @@ void record_begin(struct import *im)
     json_add_text(record, "database", im->name);
     json_add_text(record, "system", result_text(primary, 0, 0));
     json_add(record, "timeline", json_integer((json_int_t)result_number(primary, 0, 1)));
-    json_add_text(record, "cluster", member_text(im->cluster->document, "cluster_identity"));
+    json_add_text(record, "cluster", im->cluster->api.cluster_identity);
     json_replace(&im->follow.record, record);
     record_phase(im, IMPORT_PHASE_COPYING);
 }
@@ -108,7 +108,7 @@ json_t *records_read(PGconn *primary, const struct cluster *c)
     result_auto *server = PQntuples(found) > 0 ? sql_try(primary, SQL_WORDS(PRIMARY_SQL)) : NULL;
     struct pg_history_line *forks = NULL;
     struct state state = {0};
-    struct import_facts facts = {.cluster = member_text(c->document, "cluster_identity"),
+    struct import_facts facts = {.cluster = c->api.cluster_identity,
                                  .system_id = result_number(server, 0, 0),
                                  .timeline = (uint32_t)result_number(server, 0, 1),
                                  .state = &state};

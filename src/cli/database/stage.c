@@ -156,7 +156,7 @@ void stage_reconnect(struct import *im)
     db_close(&im->loader);
     db_close(&im->superuser);
     db_close(&im->control);
-    now.document = setup_get(s, "/cluster");
+    now.api = api_cluster_take(setup_get(s, "/cluster"));
     db_attach(&im->control, db_connect(s, (struct login){.member = cluster_leader(&now), .time_limit = NO_TIME_LIMIT}));
 }
 

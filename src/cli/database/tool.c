@@ -341,14 +341,9 @@ static uint64_t dumped_bytes(const struct import *im)
 /* The size of a dump's database is only an estimate. This ends the import before it fills a member's disk. */
 static void check_reserve(struct import *im)
 {
-    cluster_auto now = {.document = setup_get(im->setup, "/cluster")};
-    cluster_auto known = {.document = json_pack("{s:[]}", "members")};
+    cluster_auto now = {.api = api_cluster_take(setup_get(im->setup, "/cluster"))};
 
-    EACH_ITEM(cluster_members(&now), member) {
-        if (json_given(json_object_get(member, "pgquorum"), "disks") != NULL)
-            json_array_append(json_object_get(known.document, "members"), member);
-    }
-    if (members_need_room(im->setup->cli, &known, 0) != 0)
+    if (members_check_room(im->setup->cli, &now) != 0)
         db_fail(im->setup, "the import was stopped before it fills a member's disk");
 }
 

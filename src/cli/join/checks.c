@@ -43,7 +43,8 @@ struct checks {
 
 /* ---- ports ---- */
 
-static void check_outbound(struct checks *checks, const json_t *member, enum join_port port, const char *address)
+static void check_outbound(struct checks *checks, const struct join_member *member, enum join_port port,
+                           const char *address)
 {
     char errmsg[ERRMSG_LEN];
     fd_auto fd = -1;
@@ -52,20 +53,20 @@ static void check_outbound(struct checks *checks, const json_t *member, enum joi
         return;
     fd = tcp_connect(address, errmsg);
     if (fd < 0)
-        closed_outbound(&checks->closed, member_text(member, "name"), port, address, errmsg);
+        closed_outbound(&checks->closed, member->name, port, address, errmsg);
 }
 
-static void check_services(struct checks *checks, const json_t *member)
+static void check_services(struct checks *checks, const struct join_member *member)
 {
     char api[ADDR_LEN] = "";
 
-    (void)sscanf(member_text(member, "api_url"), "%*[a-z]://%255[^/]", api);
+    (void)sscanf(member->api_url, "%*[a-z]://%255[^/]", api);
     check_outbound(checks, member, JOIN_PORT_API, api);
     if (!checks->joiner->setup.witness)
-        check_outbound(checks, member, JOIN_PORT_POSTGRES, member_text(member, "postgres"));
+        check_outbound(checks, member, JOIN_PORT_POSTGRES, member->postgres);
 }
 
-static void check_inbound(struct checks *checks, const json_t *member, const json_t *errors)
+static void check_inbound(struct checks *checks, const struct join_member *member, const json_t *errors)
 {
     const struct join_request *request = &checks->joiner->request;
     char address[ADDR_LEN];
@@ -76,14 +77,13 @@ static void check_inbound(struct checks *checks, const json_t *member, const jso
         if (error != NULL && error[0] == 0)
             continue;
         join_address(request->host, request->ports[port], address);
-        closed_inbound(&checks->closed, member_text(member, "name"), port, address,
-                       error != NULL ? error : "no result");
+        closed_inbound(&checks->closed, member->name, port, address, error != NULL ? error : "no result");
     }
 }
 
 /* ---- the platform and its programs ---- */
 
-static int compare_platform(struct checks *checks, const json_t *member, const json_t *platform)
+static int compare_platform(struct checks *checks, const struct join_member *member, const json_t *platform)
 {
     struct setup *setup = &checks->joiner->setup;
     struct traits here, there;
@@ -93,7 +93,7 @@ static int compare_platform(struct checks *checks, const json_t *member, const j
     traits_read(checks->platform, &here);
     traits_read(platform, &there);
     for (enum trait trait = 0; trait < TRAITS; trait++) {
-        if (!trait_differs(trait, &here, &there, member_text(member, "name"), text))
+        if (!trait_differs(trait, &here, &there, member->name, text))
             continue;
         if (trait_harm(trait) == HARM_FORMAT) {
             return setup_fail(setup, JOIN_CHECK_FAILED,
@@ -117,7 +117,7 @@ static bool can_run(struct setup *setup, const char *program)
     return program_succeeds(setup, (const char *[]){"sh", "-c", script, program, NULL}, true);
 }
 
-static int check_programs(struct setup *setup, const json_t *member, const json_t *answer)
+static int check_programs(struct setup *setup, const struct join_member *member, const json_t *answer)
 {
     json_t *programs = json_object_get(answer, "programs");
 
@@ -131,7 +131,7 @@ static int check_programs(struct setup *setup, const json_t *member, const json_
             return setup_fail(setup, JOIN_CHECK_FAILED,
                               "this host gets a copy of the file of %s, in which %s runs %s. The user %s cannot run "
                               "that here; install it and repeat the command, or use --ignore-programs",
-                              member_text(member, "name"), key, member_text(programs, key), setup->user);
+                              member->name, key, member_text(programs, key), setup->user);
         }
     }
     return 0;
@@ -226,24 +226,24 @@ static int check_disks(const struct checks *checks)
 
 /* ---- all of it ---- */
 
-static int check_with_member(struct checks *checks, const json_t *member)
+static int check_with_member(struct checks *checks, const struct join_member *member)
 {
     struct setup *setup = &checks->joiner->setup;
-    const char *raft = member_text(member, "raft");
+    const char *raft = member->raft;
     char errmsg[ERRMSG_LEN];
     json_auto_t *answer = NULL;
     enum exchange_result result = join_exchange(checks->joiner, JOIN_PROBE, raft, &answer, errmsg);
     int rv = 0;
 
     if (result == EXCHANGE_UNREACHABLE) {
-        closed_outbound(&checks->closed, member_text(member, "name"), JOIN_PORT_RAFT, raft, errmsg);
+        closed_outbound(&checks->closed, member->name, JOIN_PORT_RAFT, raft, errmsg);
         check_services(checks, member);
         return 0;
     }
     if (result == EXCHANGE_REFUSED)
         return setup_fail(setup, JOIN_REFUSED, "%s", errmsg);
     if (result != EXCHANGE_ANSWERED) { /* it may be joining itself */
-        setup_warn(setup, "the checks with %s were left out: %s", member_text(member, "name"), errmsg);
+        setup_warn(setup, "the checks with %s were left out: %s", member->name, errmsg);
         return 0;
     }
     check_services(checks, member);
@@ -268,15 +268,15 @@ static int check_with_member(struct checks *checks, const json_t *member)
 }
 
 /* Of two standbys with one replication slot, only one can stream. */
-static int check_slot_name(struct joiner *joiner, const json_t *member)
+static int check_slot_name(struct joiner *joiner, const struct join_member *member)
 {
-    const char *name = member_text(member, "name");
+    const char *name = member->name;
     char own[NAME_LEN], other[NAME_LEN];
 
     slot_name(joiner->setup.name, own);
     slot_name(name, other);
-    if (strcmp(own, other) != 0 || joiner->setup.witness || member_flag(member, "witness") ||
-        strcmp(name, joiner->setup.name) == 0 || strcmp(name, joiner->request.replaces) == 0)
+    if (strcmp(own, other) != 0 || joiner->setup.witness || member->witness || strcmp(name, joiner->setup.name) == 0 ||
+        strcmp(name, joiner->request.replaces) == 0)
         return 0;
     return setup_fail(&joiner->setup, SETUP_USAGE,
                       "this host would share the replication slot %s with the member %s; choose another --name", own,
@@ -285,7 +285,6 @@ static int check_slot_name(struct joiner *joiner, const json_t *member)
 
 int join_check(struct joiner *joiner)
 {
-    const json_t *members = json_object_get(joiner->facts, "members");
     json_auto_t *platform = joiner->setup.witness ? NULL : join_platform(joiner->setup.bin_dir);
     struct checks checks = {.joiner = joiner, .platform = platform, .closed.text.max = 1 << 16};
     int rv = 0;
@@ -293,10 +292,10 @@ int join_check(struct joiner *joiner)
     /* A server that setup_write will stop may have a port; it then answers in our place. */
     for (int i = 0; i < JOIN_PORTS; i++)
         checks.listeners[i] = tcp_listen(joiner->setup.ip, joiner->request.ports[i]);
-    for (size_t i = 0; i < json_array_size(members) && rv == 0; i++) {
-        rv = check_slot_name(joiner, json_array_get(members, i));
-        if (rv == 0 && member_flag(json_array_get(members, i), "running"))
-            rv = check_with_member(&checks, json_array_get(members, i));
+    for (size_t i = 0; i < joiner->roster.members_nr && rv == 0; i++) {
+        rv = check_slot_name(joiner, &joiner->roster.members[i]);
+        if (rv == 0 && joiner->roster.members[i].running)
+            rv = check_with_member(&checks, &joiner->roster.members[i]);
     }
     for (int i = 0; i < JOIN_PORTS; i++) {
         if (checks.listeners[i] >= 0)

@@ -80,9 +80,9 @@ static void find_sources(const struct joiner *joiner, struct sources *sources)
             add_host(sources, given);
         return;
     }
-    EACH_ITEM(json_object_get(joiner->facts, "members"), member) {
-        if (!member_is(member, "name", joiner->request.replaces))
-            add_member(sources, member_text(member, "raft"));
+    EACH_OF(joiner->roster.members, joiner->roster.members_nr, member) {
+        if (!same_text(member->name, joiner->request.replaces))
+            add_member(sources, member->raft);
     }
     add_host(sources, joiner->setup.ip);
 }

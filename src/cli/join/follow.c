@@ -23,7 +23,7 @@
 enum { INFORMED_MS = 10000, INFORMED_POLL_MS = 100 };
 
 struct standing {
-    const json_t *own; /* this node's row of /cluster, or NULL */
+    const struct api_member *own; /* this node's row of /cluster, or NULL */
     unsigned voters, voters_up;
     unsigned voting_members;        /* fewer than the voters while a removed member still has its vote */
     unsigned candidates;            /* members that are ready and want a vote, including the voters */
@@ -55,26 +55,25 @@ const char *join_refusal(const json_t *raft, enum text_code *ret_code)
     return words;
 }
 
-static bool is_ready(const json_t *member)
+static bool is_ready(const struct api_member *member)
 {
-    bool without_upstream = member_is_leader(member) || member_is(member, "role", "witness");
+    bool without_upstream = member_is_leader(member) || member->role == API_WITNESS;
 
-    return member_is(member, "state", "streaming") || (without_upstream && member_is(member, "state", "running"));
+    return member->state == API_STREAMING || (without_upstream && member->state == API_RUNNING);
 }
 
-static bool is_synchronous(const json_t *member)
+static bool is_synchronous(const struct api_member *member)
 {
-    return member_is(member, "role", "quorum_standby") || member_is(member, "role", "sync_standby");
+    return member->role == API_QUORUM_STANDBY || member->role == API_SYNC_STANDBY;
 }
 
-static struct standing read_standing(const struct setup *setup, const json_t *cluster, const json_t *state)
+static struct standing read_standing(const struct setup *setup, const struct api_cluster *cluster, const json_t *state)
 {
-    const json_t *members = json_object_get(cluster, "members"), *voters = json_object_get(cluster, "voters");
-    struct standing standing = {.voters = (unsigned)json_array_size(voters),
-                                .votes = json_has_text(voters, setup->name)};
+    struct standing standing = {.voters = (unsigned)cluster->voters_nr,
+                                .votes = names_contain(cluster->voters, cluster->voters_nr, setup->name)};
 
-    EACH_ITEM(members, member) {
-        const char *name = member_text(member, "name");
+    EACH_OF(cluster->members, cluster->members_nr, member) {
+        const char *name = member->name;
         char key[sizeof("members/") + NAME_LEN];
         const json_t *record;
         bool remote = member_in_standby_site(cluster, member);
@@ -86,13 +85,14 @@ static struct standing read_standing(const struct setup *setup, const json_t *cl
             standing.in_standby_site = remote;
         }
         standing.has_standby_site |= remote;
-        standing.voting_members += json_has_text(voters, name);
-        standing.voters_up += json_has_text(voters, name) && !member_is(member, "state", "unreachable");
+        standing.voting_members += names_contain(cluster->voters, cluster->voters_nr, name);
+        standing.voters_up +=
+            names_contain(cluster->voters, cluster->voters_nr, name) && member->state != API_UNREACHABLE;
         standing.candidates +=
-            is_ready(member) && !member_is(record, "raft_role", "nonvoter") && !member_flag(member, "vote_withheld");
+            is_ready(member) && !member_is(record, "raft_role", "nonvoter") && !member->vote_withheld;
         if (member_is_leader(member)) {
-            standing.standby_cluster = member_is(member, "role", "standby_leader");
-        } else if (member_is(member, "state", "streaming") && !remote) {
+            standing.standby_cluster = member->role == API_STANDBY_LEADER;
+        } else if (member->state == API_STREAMING && !remote) {
             standing.standbys += !member_is_read_replica(member);
             standing.synchronous += is_synchronous(member);
         }
@@ -101,16 +101,16 @@ static struct standing read_standing(const struct setup *setup, const json_t *cl
 }
 
 /* Whether the changes to the voters that this node's arrival causes are complete. */
-static bool is_settled(const struct setup *setup, const struct standing *standing, const json_t *cluster)
+static bool is_settled(const struct setup *setup, const struct standing *standing, const struct api_cluster *cluster)
 {
-    if (member_is(json_object_get(cluster, "replacing"), "new", setup->name))
+    if (same_text(cluster->replacing.new, setup->name))
         return false;
     if (cli_flag(setup->cli, "replace") && standing->voting_members < standing->voters)
         return false;
     if (standing->voters < 3 && standing->candidates >= 3)
         return false;
     return standing->votes || standing->voters == 1 || standing->voters >= PROMOTED_VOTERS_MAX ||
-           !setup->cli->config->raft.voter || member_flag(standing->own, "vote_withheld");
+           !setup->cli->config->raft.voter || standing->own->vote_withheld;
 }
 
 /* In synchronous mode, a standby outside the set would not be promoted. */
@@ -129,7 +129,7 @@ static bool awaits_synchronous_set(const struct setup *setup, const struct stand
     return mode == SYNC_ON && standing->synchronous == 0;
 }
 
-static void report(struct setup *setup, const struct standing *standing, const json_t *cluster)
+static void report(struct setup *setup, const struct standing *standing, const struct api_cluster *cluster)
 {
     unsigned majority = standing->voters / 2 + 1;
     unsigned tolerated = standing->voters_up > majority ? standing->voters_up - majority : 0;
@@ -157,11 +157,11 @@ static void report(struct setup *setup, const struct standing *standing, const j
                   "`pgquorum doctor`.",
                   standing->voters_up, standing->voters, standing->standbys);
     }
-    sites_print(cluster, setup->json ? setup->cli->io.err : setup->cli->io.out);
+    sites_print(cluster->sites, cluster->sites_nr, setup->json ? setup->cli->io.err : setup->cli->io.out);
 }
 
 /* If it is not, `progress` says why. */
-static bool is_admitted(const struct setup *setup, const json_t *cluster, const json_t *state,
+static bool is_admitted(const struct setup *setup, const struct api_cluster *cluster, const json_t *state,
                         char progress[CLI_TEXT_LEN])
 {
     json_auto_t *raft = setup_get(setup, "/raft");
@@ -172,7 +172,7 @@ static bool is_admitted(const struct setup *setup, const json_t *cluster, const 
         snprintf(progress, CLI_TEXT_LEN, "%s", refused);
         return false;
     }
-    if (waiting[0] != 0 || !member_flag(cluster, "quorum") || state == NULL) {
+    if (waiting[0] != 0 || !cluster->quorum.value || state == NULL) {
         snprintf(progress, CLI_TEXT_LEN, "contacting the members");
         return false;
     }
@@ -181,10 +181,11 @@ static bool is_admitted(const struct setup *setup, const json_t *cluster, const 
 
 static int check_admission(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
 {
-    json_auto_t *cluster = setup_get(setup, "/cluster"), *state = setup_get(setup, "/state");
+    document_auto struct api_cluster cluster = api_cluster_take(setup_get(setup, "/cluster"));
+    json_auto_t *state = setup_get(setup, "/state");
 
     (void)ctx;
-    return is_admitted(setup, cluster, state, progress) ? 0 : SETUP_WAITING;
+    return is_admitted(setup, &cluster, state, progress) ? 0 : SETUP_WAITING;
 }
 
 int join_await_admission(struct setup *setup)
@@ -194,17 +195,17 @@ int join_await_admission(struct setup *setup)
 
 static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
 {
-    json_auto_t *cluster = setup_get(setup, "/cluster");
+    document_auto struct api_cluster cluster = api_cluster_take(setup_get(setup, "/cluster"));
     json_auto_t *state = with_config_in_use(setup_get(setup, "/state")), *installed = NULL;
-    struct standing standing = read_standing(setup, cluster, state);
+    struct standing standing = read_standing(setup, &cluster, state);
     int rv = SETUP_WAITING;
 
-    if (!is_admitted(setup, cluster, state, progress))
+    if (!is_admitted(setup, &cluster, state, progress))
         return SETUP_WAITING;
-    if (!is_ready(standing.own))
+    if (standing.own == NULL || !is_ready(standing.own))
         join_describe_task(ctx, standing.own, progress);
-    else if (!is_settled(setup, &standing, cluster))
-        snprintf(progress, CLI_TEXT_LEN, "%s", member_text(cluster, "membership"));
+    else if (!is_settled(setup, &standing, &cluster))
+        snprintf(progress, CLI_TEXT_LEN, "%s", cluster.membership);
     else if (awaits_synchronous_set(setup, &standing, state))
         snprintf(progress, CLI_TEXT_LEN, "streaming; waiting to enter the synchronous set");
     else
@@ -216,7 +217,7 @@ static int look(struct setup *setup, void *ctx, char progress[CLI_TEXT_LEN])
         join_add_signs_of_work(ctx, standing.own, segment, monotonic_ms(), progress);
         return rv;
     }
-    report(setup, &standing, cluster);
+    report(setup, &standing, &cluster);
     installed = certificates_installed(setup->cli, state);
     if (installed != NULL && installed_for(installed, setup->name, setup->address) == NULL)
         setup_warn(setup, CERTIFICATE_NEEDED, setup->name, setup->address);
@@ -252,7 +253,7 @@ static json_t *informed_findings(const struct setup *setup)
 
 void join_say_next_steps(const struct setup *setup)
 {
-    cluster_auto c = {.document = setup_get(setup, "/cluster")};
+    cluster_auto c = {.api = api_cluster_take(setup_get(setup, "/cluster"))};
     json_auto_t *report = informed_findings(setup);
     bool lacks_address = cluster_vips_nr(&c) == 0, lacks_backups = has_finding(report, "no_backups");
     bool lacks_notifications = has_finding(report, "no_notifications");

@@ -173,8 +173,11 @@ static int ask(struct joiner *joiner, unsigned first)
         const char *address = joiner->token.addresses[i];
         enum exchange_result result = join_exchange(joiner, JOIN_ASK, address, &joiner->facts, errmsg);
 
-        if (result == EXCHANGE_ANSWERED)
+        if (result == EXCHANGE_ANSWERED) {
+            json_document_close(&joiner->roster);
+            joiner->roster = join_roster_take(json_incref(joiner->facts));
             return 0;
+        }
         if (result == EXCHANGE_REFUSED)
             return setup_fail(&joiner->setup, JOIN_REFUSED, "%s", errmsg);
         unknown = unknown || result == EXCHANGE_UNKNOWN_TOKEN;
@@ -207,15 +210,14 @@ static int find_postgres(struct joiner *joiner)
 /* Tries the running members until one answers or refuses for good. */
 static int claim(struct joiner *joiner, bool repeated, json_t **ret_answer)
 {
-    const json_t *members = json_object_get(joiner->facts, "members");
     char errmsg[ERRMSG_LEN] = "no member is running";
 
-    EACH_ITEM(members, member) {
+    EACH_OF(joiner->roster.members, joiner->roster.members_nr, member) {
         enum exchange_result result;
 
-        if (!member_flag(member, "running") || (member_flag(member, "witness") && !joiner->setup.witness))
+        if (!member->running || (member->witness && !joiner->setup.witness))
             continue;
-        result = join_exchange(joiner, JOIN_CLAIM, member_text(member, "raft"), ret_answer, errmsg);
+        result = join_exchange(joiner, JOIN_CLAIM, member->raft, ret_answer, errmsg);
         if (result == EXCHANGE_ANSWERED)
             return 0;
         if (result == EXCHANGE_REFUSED && !repeated)
@@ -233,10 +235,10 @@ static bool add_partners(const struct joiner *joiner, json_t *config)
     char own[ADDR_LEN];
 
     setup_endpoint(&joiner->setup, joiner->setup.raft_port, own);
-    EACH_ITEM(json_object_get(joiner->facts, "members"), member) {
-        if (json_array_size(partners) < VOTERS_MAX - 1 && !member_is(member, "raft", own) &&
-            !member_is(member, "name", joiner->request.replaces))
-            json_array_append(partners, json_object_get(member, "raft"));
+    EACH_OF(joiner->roster.members, joiner->roster.members_nr, member) {
+        if (json_array_size(partners) < VOTERS_MAX - 1 && !same_text(member->raft, own) &&
+            !same_text(member->name, joiner->request.replaces))
+            json_array_append_new(partners, json_string(member->raft));
     }
     return json_array_size(partners) > 0 && /* else the agent would bootstrap a cluster of its own */
            json_object_set(json_object_get(config, "raft"), "partner_addrs", partners) == 0;
@@ -375,7 +377,7 @@ static int check_same_cluster(struct joiner *joiner)
 
 static void say_outdated(const struct setup *setup)
 {
-    cluster_auto c = {.document = setup->running ? setup_get(setup, "/cluster") : NULL};
+    cluster_auto c = {.api = api_cluster_take(setup->running ? setup_get(setup, "/cluster") : NULL)};
     const char *replaced = cli_text(setup->cli, "replace");
     char removed[CLI_TEXT_LEN];
 
@@ -386,7 +388,7 @@ static void say_outdated(const struct setup *setup)
 
 static void show_connection(struct setup *setup)
 {
-    cluster_auto c = {.document = setup_get(setup, "/cluster")};
+    cluster_auto c = {.api = api_cluster_take(setup_get(setup, "/cluster"))};
 
     application_show_one(setup, NULL, NULL);
     if (connection_usual_route(&c) == VIA_VIP)
@@ -443,6 +445,7 @@ int join_by_token(struct cli *cli)
         say_outdated(setup);
     if (joined && member_count(setup->result, "voters") >= 3)
         join_say_next_steps(setup);
+    json_document_close(&joiner.roster);
     json_decref(joiner.facts);
     json_decref(joiner.bucket_ca);
     return setup_close(setup, rv);

@@ -8,6 +8,7 @@
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/text_code.h"
 #include "pgquorum/join/join_protocol.h"
+#include "pgquorum/join/roster.h"
 
 enum join_exit {
     JOIN_REFUSED = 5,      /* by the cluster: the token, the name or the address */
@@ -19,8 +20,9 @@ struct joiner {
     struct join_token token;
     struct join_keys keys;
     struct join_request request;
-    json_t *facts;     /* the first member's answer to JOIN_ASK; owned */
-    json_t *bucket_ca; /* {"path", "pem"} of --s3-ca-file on the members, or NULL; owned */
+    json_t *facts;             /* the first member's answer to JOIN_ASK; owned */
+    struct join_roster roster; /* the members in it; owned */
+    json_t *bucket_ca;         /* {"path", "pem"} of --s3-ca-file on the members, or NULL; owned */
 };
 
 /* join_token_verb.c */

@@ -34,14 +34,14 @@ enum {
 /* ---- what the data needs ---- */
 
 /* The leader if it runs, since a standby may be behind. NULL if no member's PostgreSQL runs. */
-static const json_t *member_to_ask(const struct joiner *joiner)
+static const struct join_member *member_to_ask(const struct joiner *joiner)
 {
-    const json_t *chosen = NULL;
+    const struct join_member *chosen = NULL;
 
-    EACH_ITEM(json_object_get(joiner->facts, "members"), member) {
-        bool serves = member_flag(member, "running") && json_given(member, "postgres") != NULL;
+    EACH_OF(joiner->roster.members, joiner->roster.members_nr, member) {
+        bool serves = member->running && member->postgres[0] != '\0';
 
-        if (serves && (chosen == NULL || member_flag(member, "leader")))
+        if (serves && (chosen == NULL || member->leader))
             chosen = member;
     }
     return chosen;
@@ -49,9 +49,9 @@ static const json_t *member_to_ask(const struct joiner *joiner)
 
 /* JOIN_ASK makes the member visit each database to collect what it needs (the walk). This polls until the walk ends or
  * stalls, and returns the last answer, or NULL with a message. */
-static json_t *follow_walk(struct joiner *joiner, const json_t *member, char errmsg[ERRMSG_LEN])
+static json_t *follow_walk(struct joiner *joiner, const struct join_member *member, char errmsg[ERRMSG_LEN])
 {
-    bool has_begun = member_is(joiner->facts, "member", member_text(member, "name"));
+    bool has_begun = member_is(joiner->facts, "member", member->name);
     struct wait wait = wait_begin(joiner->setup.cli, NULL, STALLED_MS, POLL_MS);
     uint64_t said_ms = 0, seen = 0;
     enum join_step step = has_begun ? JOIN_PROBE : JOIN_ASK;
@@ -60,7 +60,7 @@ static json_t *follow_walk(struct joiner *joiner, const json_t *member, char err
         json_auto_t *answer = NULL;
         const json_t *walk;
 
-        if (join_exchange(joiner, step, member_text(member, "raft"), &answer, errmsg) != EXCHANGE_ANSWERED)
+        if (join_exchange(joiner, step, member->raft, &answer, errmsg) != EXCHANGE_ANSWERED)
             return NULL;
         step = JOIN_PROBE;
         walk = json_object_get(answer, "walk");
@@ -85,13 +85,14 @@ static bool is_package_name(const char *name)
 
 /* Appends a sentence with one command, which installs the packages from which the member has the missing libraries. It
  * is asked again, because its last answer may have only the packages of what it had found by then. */
-static void add_install_command(struct joiner *joiner, const json_t *member, const json_t *unmet, struct buf *out)
+static void add_install_command(struct joiner *joiner, const struct join_member *member, const json_t *unmet,
+                                struct buf *out)
 {
     json_auto_t *answer = NULL, *wanted = json_array();
     const json_t *packages;
     char errmsg[ERRMSG_LEN];
 
-    if (join_exchange(joiner, JOIN_PROBE, member_text(member, "raft"), &answer, errmsg) != EXCHANGE_ANSWERED)
+    if (join_exchange(joiner, JOIN_PROBE, member->raft, &answer, errmsg) != EXCHANGE_ANSWERED)
         return;
     packages = json_object_get(answer, "packages");
     if (package_manager() == NULL || !member_is(packages, "manager", package_manager()))
@@ -104,7 +105,7 @@ static void add_install_command(struct joiner *joiner, const json_t *member, con
     }
     if (json_array_size(wanted) == 0)
         return;
-    buf_printf(out, ". These are the packages that %s has for that:\n    sudo %s install", member_text(member, "name"),
+    buf_printf(out, ". These are the packages that %s has for that:\n    sudo %s install", member->name,
                package_manager());
     EACH_ITEM(wanted, package)
         buf_printf(out, " %s", json_string_value(package));
@@ -113,7 +114,7 @@ static void add_install_command(struct joiner *joiner, const json_t *member, con
 /* A missing locale or preloaded library is an error, because the server would not start or would refuse clients.
  * Other missing libraries give a warning: the host is still a copy of the data, and ranks last in an election. Either
  * message names all that is missing. */
-static int check_data(struct joiner *joiner, const json_t *member, const json_t *answer)
+static int check_data(struct joiner *joiner, const struct join_member *member, const json_t *answer)
 {
     struct setup *setup = &joiner->setup;
     json_auto_t *needs = needs_of_walk(answer), *unmet = setup_unmet_needs(setup, needs);
@@ -178,7 +179,8 @@ static int check_backups(struct setup *setup, const json_t *answer)
 int join_check_needs(struct joiner *joiner)
 {
     struct setup *setup = &joiner->setup;
-    const json_t *member = member_to_ask(joiner), *walk;
+    const struct join_member *member = member_to_ask(joiner);
+    const json_t *walk;
     char errmsg[ERRMSG_LEN] = "PostgreSQL runs on no member";
     json_auto_t *answer = member != NULL ? follow_walk(joiner, member, errmsg) : NULL;
     int rv;

@@ -19,20 +19,21 @@ enum {
 };
 
 /* The time left changes only with the megabytes, or a stalled copy would yield new messages. */
-void join_describe_task(struct join_progress *p, const json_t *own, char message[CLI_TEXT_LEN])
+void join_describe_task(struct join_progress *p, const struct api_member *own, char message[CLI_TEXT_LEN])
 {
-    const json_t *percent = json_object_get(own, "task_percent");
-    uint64_t mb = member_count(own, "task_bytes") >> 20, total_mb = member_count(own, "task_total_bytes") >> 20;
+    uint64_t mb, total_mb;
 
-    if (!json_is_integer(percent)) {
-        snprintf(message, CLI_TEXT_LEN, "%s", member_text(own, "reason"));
+    if (own == NULL || !own->task_percent.known) {
+        snprintf(message, CLI_TEXT_LEN, "%s", own != NULL ? own->reason : "");
         return;
     }
+    mb = (uint64_t)own->task_bytes.value >> 20;
+    total_mb = (uint64_t)own->task_total_bytes.value >> 20;
     if (p->left == NULL || mb != p->copied_mb)
         p->left = pace_time_left(&p->pace, total_mb != 0 ? 100 * (double)mb / (double)total_mb : 0);
     p->copied_mb = mb;
-    snprintf(message, CLI_TEXT_LEN, "base backup: %d%%, %" PRIu64 " of %" PRIu64 " MB%s",
-             (int)json_integer_value(percent), mb, total_mb, p->left);
+    snprintf(message, CLI_TEXT_LEN, "base backup: %d%%, %" PRIu64 " of %" PRIu64 " MB%s", (int)own->task_percent.value,
+             mb, total_mb, p->left);
 }
 
 const char *join_replayed_segment(const char *data_dir, char ret[NAME_LEN])
@@ -56,9 +57,9 @@ const char *join_replayed_segment(const char *data_dir, char ret[NAME_LEN])
 }
 
 /* Returns false if the lag is no news. That of a standby which has caught up goes up and down for ever. */
-static bool describe_lag(struct join_progress *p, const json_t *own, char message[CLI_TEXT_LEN])
+static bool describe_lag(struct join_progress *p, const struct api_member *own, char message[CLI_TEXT_LEN])
 {
-    uint64_t lag = member_count(own, "replay_lag");
+    uint64_t lag = own != NULL ? (uint64_t)own->replay_lag.value : 0;
     bool is_far = lag >= FAR_BEHIND, falls = lag < p->lag, grows = p->lag != 0 && lag > p->lag;
     bool is_least = p->least_lag == 0 || lag < p->least_lag;
 
@@ -74,15 +75,13 @@ static bool describe_lag(struct join_progress *p, const json_t *own, char messag
 }
 
 /* As while the copy is synced to the disk. */
-static bool operation_advances(const json_t *own)
+static bool operation_advances(const struct api_member *own)
 {
-    const json_t *operation = json_object_get(json_object_get(own, "pgquorum"), "operation");
-
-    return operation != NULL && member_count(operation, "idle_ms") < IDLE_MS;
+    return own != NULL && own->pgquorum.operation.present && own->pgquorum.operation.idle_ms < IDLE_MS;
 }
 
 /* An operation is described by its duration, so an attempt that fails and begins again repeats its messages. */
-void join_add_signs_of_work(struct join_progress *p, const json_t *own, const char *segment, uint64_t now_ms,
+void join_add_signs_of_work(struct join_progress *p, const struct api_member *own, const char *segment, uint64_t now_ms,
                             char message[CLI_TEXT_LEN])
 {
     uint64_t every_s = MAX(SIGN_MIN_S, MIN(SIGN_MAX_S, p->timeout_s / 3));

@@ -19,12 +19,12 @@ struct join_progress { /* starts zeroed, except for timeout_s */
 };
 
 /* The base backup's progress, or else the agent's reason. */
-void join_describe_task(struct join_progress *p, const json_t *own, char message[CLI_TEXT_LEN]);
+void join_describe_task(struct join_progress *p, const struct api_member *own, char message[CLI_TEXT_LEN]);
 /* The WAL segment that the server in this directory replays, while it accepts no connections and so cannot be asked.
  * Otherwise "". `data_dir` may be NULL. */
 const char *join_replayed_segment(const char *data_dir, char ret[NAME_LEN]);
 /* If the message has stayed the same for a while but the member's work advances, the message says that. */
-void join_add_signs_of_work(struct join_progress *p, const json_t *own, const char *segment, uint64_t now_ms,
+void join_add_signs_of_work(struct join_progress *p, const struct api_member *own, const char *segment, uint64_t now_ms,
                             char message[CLI_TEXT_LEN]);
 
 #endif

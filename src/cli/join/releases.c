@@ -13,13 +13,13 @@
 
 /* A new reference, or NULL. This host does not have the cluster's authority yet, so it cannot verify the member's
  * certificate. That does no harm: the request has no secret, and the answer can only cause a refusal. */
-static json_t *read_state(const json_t *member)
+static json_t *read_state(const struct join_member *member)
 {
     char base[URL_LEN], url[URL_LEN + sizeof("/state")], errmsg[ERRMSG_LEN];
     struct http_client *client;
     call_auto call = {.url = url};
 
-    if (!member_base(member, base) ||
+    if (!api_url_base(member->api_url, base) ||
         http_client_new(&(struct http_client_config){.insecure = true}, &client, errmsg) != 0)
         return NULL;
     snprintf(url, sizeof(url), "%s/state", base);
@@ -30,7 +30,6 @@ static json_t *read_state(const json_t *member)
 
 int join_check_releases(struct joiner *joiner)
 {
-    const json_t *members = json_object_get(joiner->facts, "members");
     const struct join_request *request = &joiner->request;
     json_auto_t *state = NULL;
     char errmsg[ERRMSG_LEN];
@@ -39,16 +38,16 @@ int join_check_releases(struct joiner *joiner)
      * show. */
     if (release_is_upgraded(member_text(joiner->facts, "release")))
         return 0;
-    EACH_ITEM(members, member) {
-        if (state == NULL && member_flag(member, "running"))
+    EACH_OF(joiner->roster.members, joiner->roster.members_nr, member) {
+        if (state == NULL && member->running)
             state = read_state(member);
     }
     if (state == NULL) {
         setup_warn(&joiner->setup, "no member answers GET /state, so their releases were not checked. This host can "
                                    "join only if all of them run pgquorum " PREVIOUS_RELEASE " or later");
     }
-    EACH_ITEM(members, member) {
-        const char *name = member_text(member, "name");
+    EACH_OF(joiner->roster.members, joiner->roster.members_nr, member) {
+        const char *name = member->name;
         bool is_replaced = same_text(name, request->name) || same_text(name, request->replaces);
 
         if (!is_replaced && recorded_release_refused(state, name, errmsg))

@@ -32,14 +32,14 @@ static int request_mode(struct joiner *joiner, const char *name)
 /* The members that have no site, or else those that a standby site would take a vote or the synchronous state from. */
 static const char *list_members(const struct joiner *joiner, bool without_site, struct buf *ret)
 {
-    EACH_ITEM(json_object_get(joiner->facts, "members"), member) {
-        bool unset = member_is(member, "site", "") && !member_flag(member, "witness");
-        bool loses = member_flag(member, "loses_to_standby_site") || /* a witness here was a third place until now */
-                     (member_flag(member, "voter") && member_is(member, "site", joiner->setup.site));
+    EACH_OF(joiner->roster.members, joiner->roster.members_nr, member) {
+        bool unset = member->site[0] == '\0' && !member->witness;
+        bool loses = member->loses_to_standby_site || /* a witness here was a third place until now */
+                     (member->voter && same_text(member->site, joiner->setup.site));
 
-        if ((without_site ? unset : loses) && !member_is(member, "name", joiner->request.replaces) &&
-            !member_is(member, "name", joiner->setup.name))
-            buf_printf(ret, "%s%s", ret->len > 0 ? ", " : "", member_text(member, "name"));
+        if ((without_site ? unset : loses) && !same_text(member->name, joiner->request.replaces) &&
+            !same_text(member->name, joiner->setup.name))
+            buf_printf(ret, "%s%s", ret->len > 0 ? ", " : "", member->name);
     }
     return buf_cstr(ret);
 }
@@ -115,8 +115,8 @@ static int follow_cluster_vip(struct joiner *joiner, const char *address)
                           "member, and repeat the command:\n    pgquorum vip set %s%s%s",
                           given, option, s->site);
     }
-    EACH_ITEM(json_object_get(joiner->facts, "members"), member)
-        first_in_site = first_in_site && (member_flag(member, "witness") || !member_is(member, "site", s->site));
+    EACH_OF(joiner->roster.members, joiner->roster.members_nr, member)
+        first_in_site = first_in_site && (member->witness || !same_text(member->site, s->site));
     if (first_in_site && !none && json_given(sites, s->site) == NULL) {
         setup_warn(s,
                    "this site gets the cluster's virtual IP %s. If it is in another network, run `pgquorum vip set "
@@ -136,9 +136,9 @@ static int choose_vip(struct joiner *joiner)
     const char *of_cluster = cluster_vip_of_site(json_object_get(joiner->facts, CLUSTER_VIP_KEY), s->site);
     bool elsewhere = false, known = false;
 
-    EACH_ITEM(json_object_get(joiner->facts, "members"), member) {
-        const char *address = json_string_value(json_object_get(member, "vip"));
-        bool here = member_is(member, "site", s->site);
+    EACH_OF(joiner->roster.members, joiner->roster.members_nr, member) {
+        const char *address = member->vip[0] != '\0' ? member->vip : NULL;
+        bool here = same_text(member->site, s->site);
 
         vip = vip == NULL && here ? address : vip;
         elsewhere = elsewhere || (address != NULL && !here);

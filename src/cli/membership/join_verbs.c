@@ -33,7 +33,8 @@ static void follow_say(struct follower *f, const char *words)
 static int join_look(struct follower *f, const char *base)
 {
     const struct config *config = f->cli->config;
-    json_auto_t *raft = cli_get_json(f->cli, base, "/raft"), *cluster = NULL;
+    json_auto_t *raft = cli_get_json(f->cli, base, "/raft");
+    document_auto struct api_cluster cluster = {0};
     const char *waiting = member_text(raft, "waiting"), *refused = join_refusal(raft, &(enum text_code){0});
     int rv = -1;
 
@@ -48,18 +49,20 @@ static int join_look(struct follower *f, const char *base)
     else if (waiting[0] != '\0')
         follow_say(f, waiting);
     else if (json_find_named(json_object_get(raft, "servers"), config->name) != NULL &&
-             (cluster = cli_get_json(f->cli, base, "/cluster")) != NULL) {
-        if (json_has_text(json_object_get(cluster, "voters"), config->name))
+             (cluster = api_cluster_take(cli_get_json(f->cli, base, "/cluster"))).present) {
+        const struct api_member *own = members_named(&cluster, config->name);
+
+        if (names_contain(cluster.voters, cluster.voters_nr, config->name))
             rv = 0;
-        else if (member_flag(json_find_named(json_object_get(cluster, "members"), config->name), "vote_withheld") ||
-                 (!config->raft.voter && member_text(cluster, "membership")[0] == '\0'))
+        else if ((own != NULL && own->vote_withheld) ||
+                 (!config->raft.voter && cluster.membership[0] == '\0'))
             rv = 0;
         else
-            follow_say(f, member_text(cluster, "membership"));
+            follow_say(f, cluster.membership);
     }
     if (rv == 0)
         cli_say(f->cli, "%s is a member of the cluster %s, %s", config->name, config->scope,
-                json_has_text(json_object_get(cluster, "voters"), config->name) ? "with a vote" : "without a vote");
+                names_contain(cluster.voters, cluster.voters_nr, config->name) ? "with a vote" : "without a vote");
     return rv;
 }
 
@@ -120,9 +123,9 @@ static int replace_follow(struct cli *cli, const char *scope, const char *old_na
 
         if (cluster_find(cli, scope, &c) != 0)
             continue; /* it goes on without us, and we look again */
-        under_way = !c.quorum || c.base[0] == '\0' || json_object_get(c.document, "replacing") != NULL;
+        under_way = !c.quorum || c.base[0] == '\0' || c.api.replacing.present;
         member = cluster_member(&c, old_name) != NULL;
-        follow_say(&f, member_text(c.document, "membership"));
+        follow_say(&f, c.api.membership);
     }
     return member ? cli_error(cli, "%s is still a member: the replacement was canceled", old_name) : 0;
 }

@@ -87,9 +87,9 @@ static bool others_have_majority(const struct cli *cli, const struct cluster *c)
 
 static bool has_other_primary(const struct cli *cli, const struct cluster *c)
 {
-    const json_t *leader = cluster_leader(c);
+    const struct api_member *leader = cluster_leader(c);
 
-    return strcmp(member_text(leader, "state"), "running") == 0 && strcmp(member_text(leader, "name"), cli->config->name) != 0;
+    return member_in_state(leader, API_RUNNING) && strcmp(member_name(leader), cli->config->name) != 0;
 }
 
 /* The directory of an earlier automatic reseed prevents another: a disk that damages logs needs an operator. */

@@ -30,7 +30,6 @@ void others_list(struct recover *r)
     for (unsigned i = 0; i < c->n; i++) {
         const struct state_member *m = member_of(state, &c->servers[i]);
         struct other *other = &r->others[r->others_nr];
-        json_t *member;
 
         r->voters_nr += c->servers[i].role == ENGINE_VOTER;
         if (c->servers[i].id == r->self.node_id ||
@@ -42,9 +41,7 @@ void others_list(struct recover *r)
         other->voter = c->servers[i].role == ENGINE_VOTER;
         /* One that died before it wrote a record has its address only. */
         snprintf(other->name, sizeof(other->name), "%.63s", m != NULL ? m->name : c->servers[i].address);
-        member = json_pack("{s:s}", "api_url", m != NULL ? m->api_url : "");
-        (void)member_base(member, other->base);
-        json_decref(member);
+        (void)api_url_base(m != NULL ? m->api_url : "", other->base);
     }
 }
 
@@ -133,14 +130,10 @@ static bool may_be_there(const struct http_call *call)
 
 /* Members that joined while this node was away stand in no log of its own; whoever it can reach may know them. Their votes
  * count in a membership that is not this node's, so not here. */
-static void others_unknown(struct recover *r, const json_t *document)
+static void others_unknown(struct recover *r, const struct api_cluster *cluster)
 {
-    const json_t *member;
-    size_t i;
-
-    json_array_foreach(json_object_get(document, "members"), i, member)
-    {
-        const char *name = member_text(member, "name");
+    EACH_OF(cluster->members, cluster->members_nr, member) {
+        const char *name = member->name;
         bool known = strcmp(name, r->cli->config->name) == 0;
 
         for (unsigned k = 0; k < r->others_nr; k++)
@@ -166,10 +159,10 @@ void others_find(struct recover *r)
     if (n > 0)
         http_client_run(r->cli->http, calls, n, ASK_MS, NULL, NULL);
     for (unsigned i = 0; i < n; i++) {
-        json_auto_t *document = answer_of(&calls[i]);
+        document_auto struct api_cluster cluster = api_cluster_take(answer_of(&calls[i]));
 
-        if (member_is(document, "scope", r->cli->config->scope) && !foreign_to(r->cli, bases[i], &r->ids))
-            others_unknown(r, document);
+        if (same_text(cluster.scope, r->cli->config->scope) && !foreign_to(r->cli, bases[i], &r->ids))
+            others_unknown(r, &cluster);
         http_call_close(&calls[i]);
     }
 }
@@ -180,17 +173,18 @@ enum { PATHS = sizeof(paths) / sizeof(paths[0]) };
 
 static void take_answers(struct recover *r, struct other *other, struct http_call calls[PATHS])
 {
-    json_auto_t *cluster = answer_of(&calls[0]), *status = answer_of(&calls[1]), *explained = answer_of(&calls[2]);
-    const char *scope = json_string_value(json_object_get(cluster, "scope"));
+    document_auto struct api_cluster cluster = api_cluster_take(answer_of(&calls[0]));
+    json_auto_t *status = answer_of(&calls[1]), *explained = answer_of(&calls[2]);
+    bool has_cluster = cluster.members != NULL;
     int err = calls[0].err;
 
-    other->answers = is_pgquorum(cluster) || is_pgquorum(status);
+    other->answers = has_cluster || is_pgquorum(status);
     /* Where nobody is known to listen, nobody was asked. */
     if (!other->answers && other->base[0] != '\0' && err != 0 && may_be_there(&calls[0]))
         errmsg_set(other->doubt, "%s", calls[0].errmsg[0] != 0 ? calls[0].errmsg : err_text(err));
-    other->quorum = member_flag(cluster, "quorum");
-    other->blank = err == 0 && json_array_size(json_object_get(cluster, "voters")) == 0;
-    if (scope != NULL && strcmp(scope, r->cli->config->scope) != 0) /* another cluster has its address now */
+    other->quorum = cluster.quorum.value;
+    other->blank = err == 0 && cluster.voters_nr == 0;
+    if (cluster.scope[0] != '\0' && strcmp(cluster.scope, r->cli->config->scope) != 0) /* another cluster has its address now */
         other->answers = other->quorum = false;
     if (((other->answers && err == 0) || err == ERR_AUTH) && foreign_to(r->cli, other->base, &r->ids)) {
         cli_say(r->cli, "Another cluster answers at the address of %s, %s.", other->name, other->base);
@@ -198,8 +192,8 @@ static void take_answers(struct recover *r, struct other *other, struct http_cal
         other->doubt[0] = '\0';
     }
     /* Half an answer would read as "no majority" or as "no data". */
-    if (other->answers && !(is_pgquorum(cluster) && is_pgquorum(status)))
-        errmsg_set(other->doubt, "it did not answer %s", paths[is_pgquorum(cluster)]);
+    if (other->answers && !(has_cluster && is_pgquorum(status)))
+        errmsg_set(other->doubt, "it did not answer %s", paths[has_cluster]);
     else if (other->answers && !is_pgquorum(explained))
         errmsg_set(other->doubt, "it did not answer %s", paths[2]);
     if (other->answers && is_pgquorum(status)) {

@@ -11,7 +11,7 @@ enum { REMOVE_MS = 20000 };
 
 void removal_warn(const struct cli *cli, const struct cluster *c, const char *name)
 {
-    bool witness = strcmp(member_text(cluster_member(c, name), "role"), "witness") == 0;
+    bool witness = member_in_role(cluster_member(c, name), API_WITNESS);
     struct backup_settings b;
 
     fflush(cli->io.out);
@@ -58,8 +58,8 @@ static int no_member(const struct cli *cli, const struct cluster *c, const char 
 
 static void say_commits(const struct cli *cli, const struct cluster *c, const char *name)
 {
-    cluster_auto explained = {.document = cli_get_json(cli, c->base, "/explain")};
-    const char *effect = member_text(cluster_member(&explained, name), "if_removed");
+    json_auto_t *explained = cli_get_json(cli, c->base, "/explain");
+    const char *effect = member_text(json_find_named(json_object_get(explained, "members"), name), "if_removed");
 
     if (effect[0] != '\0')
         cli_say(cli, "Without %s, %s.", name, effect);

@@ -183,17 +183,17 @@ static int request(const struct recover *r, const struct other *best, bool dry_r
 /* The member that the takeover still waits for, NULL none. */
 static const char *awaited(const struct recover *r, const struct cluster *c, const struct other *chosen)
 {
-    const json_t *leader = member_flag(c->document, "quorum") ? cluster_leader(c) : NULL;
+    const struct api_member *leader = c->api.quorum.value ? cluster_leader(c) : NULL;
     json_auto_t *primary = leader != NULL ? member_get_json(r->cli, leader, "/primary") : NULL;
 
     if (primary == NULL)
         return chosen->name;
     EACH_OF(r->others, r->others_nr, other) {
-        const json_t *row = cluster_member(c, other->name);
-        bool on_timeline = member_count(row, "timeline") == member_count(primary, "timeline");
+        const struct api_member *row = cluster_member(c, other->name);
+        bool streams = member_in_state(row, API_STREAMING) && row->timeline == member_count(primary, "timeline");
+        bool keeps_commits = row != NULL && same_text(row->reason_code, "commits_kept");
 
-        if (other->answers && other->follows && row != leader && !member_is(row, "reason_code", "commits_kept") &&
-            !(on_timeline && member_is(row, "state", "streaming")))
+        if (other->answers && other->follows && row != leader && !keeps_commits && !streams)
             return other->name;
     }
     return NULL;
@@ -219,14 +219,16 @@ static int follow(const struct recover *r, const struct other *chosen)
     cli_say(r->cli, "Waiting for the primary, and for the other members to follow it.");
     fflush(r->cli->io.out);
     for (;;) {
-        cluster_auto c = {.document = cli_get_json(r->cli, chosen->base, "/cluster")};
+        cluster_auto c = {.api = api_cluster_take(cli_get_json(r->cli, chosen->base, "/cluster"))};
         const char *name = awaited(r, &c, chosen);
 
         if (name == NULL)
-            return say_done(r->cli, member_text(cluster_leader(&c), "name"), chosen->base);
+            return say_done(r->cli, member_name(cluster_leader(&c)), chosen->base);
         if (!wait_again(&wait)) {
+            const struct api_member *late = cluster_member(&c, name);
+
             return cli_error(r->cli, "%s is not ready yet, but its agent goes on: %s", name,
-                             member_text(cluster_member(&c, name), "reason"));
+                             late != NULL ? late->reason : "");
         }
     }
 }
@@ -236,8 +238,10 @@ static int follow(const struct recover *r, const struct other *chosen)
 static int meet_majority(const struct recover *r, const struct other *other)
 {
     const struct other *self = survivor_named(r, r->from.name);
-    cluster_auto c = {.document = self != NULL && !self->quorum ? cli_get_json(r->cli, self->base, "/cluster") : NULL};
-    const char *refusal = member_text(cluster_member(&c, other->name), "refused");
+    cluster_auto c = {
+        .api = api_cluster_take(self != NULL && !self->quorum ? cli_get_json(r->cli, self->base, "/cluster") : NULL)};
+    const struct api_member *row = cluster_member(&c, other->name);
+    const char *refusal = row != NULL ? row->refused : "";
 
     if (refusal[0] != '\0') {
         return cli_error(r->cli,

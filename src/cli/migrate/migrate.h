@@ -18,15 +18,10 @@ struct migration {
     uid_t owner; /* of the data directory: the user that will run pgquorum */
     gid_t group;
     /* from Patroni */
-    json_t *cluster;             /* its /cluster */
-    const json_t *self, *leader; /* members of it */
-    struct dynconf dynconf;      /* its /config, without `pause` */
+    struct api_cluster cluster;             /* its /cluster */
+    const struct api_member *self, *leader; /* members of it */
+    struct dynconf dynconf;                 /* its /config, without `pause` */
 };
-
-static inline json_t *migration_members(const struct migration *m)
-{
-    return json_object_get(m->cluster, "members");
-}
 
 /* ---- migrate_patroni.c ---- */
 

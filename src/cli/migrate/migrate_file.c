@@ -20,7 +20,7 @@
 
 enum { PASSWORD_BYTES = 24 };
 
-static bool member_host(const json_t *member, char ret[ADDR_LEN])
+static bool member_host(const struct api_member *member, char ret[ADDR_LEN])
 {
     char base[URL_LEN];
     const char *address = member_base(member, base) ? strstr(base, "://") : NULL;
@@ -29,31 +29,31 @@ static bool member_host(const json_t *member, char ret[ADDR_LEN])
     return address != NULL && config_split_address(address + strlen("://"), CLI_PORT, ret, ADDR_LEN, &port) == 0;
 }
 
-static bool sorts_before(const json_t *a, const json_t *b)
+static bool sorts_before(const struct api_member *a, const struct api_member *b)
 {
-    return strcmp(member_text(a, "name"), member_text(b, "name")) < 0;
+    return strcmp(a->name, b->name) < 0;
 }
 
 /* A member's Raft address is on the host of its REST API. Members that share a host get consecutive ports. Returns NULL
  * if the member has no API address. */
-static json_t *raft_address(const struct migration *m, const json_t *member)
+static json_t *raft_address(const struct migration *m, const struct api_member *member)
 {
     char host[ADDR_LEN], other_host[ADDR_LEN];
     int port = m->raft_port;
 
     if (!member_host(member, host))
         return NULL;
-    EACH_ITEM(migration_members(m), other)
+    EACH_OF(m->cluster.members, m->cluster.members_nr, other)
         port += sorts_before(other, member) && member_host(other, other_host) && strcmp(host, other_host) == 0;
     return json_sprintf(strchr(host, ':') != NULL ? "[%s]:%d" : "%s:%d", host, port);
 }
 
 /* Whether the member becomes a voter. The leader must be one; the others follow by name, up to the limit. */
-static bool votes(const struct migration *m, const json_t *member)
+static bool votes(const struct migration *m, const struct api_member *member)
 {
     unsigned before = 1;
 
-    EACH_ITEM(migration_members(m), other)
+    EACH_OF(m->cluster.members, m->cluster.members_nr, other)
         before += other != m->leader && sorts_before(other, member);
     return member == m->leader || before < PROMOTED_VOTERS_MAX;
 }
@@ -63,11 +63,11 @@ static json_t *raft_section(struct migration *m)
     const char *witness = cli_text(m->cli, "witness"), *data_dir = cli_text(m->cli, "raft-data-dir");
     json_t *partners = json_array(), *raft;
 
-    EACH_ITEM(migration_members(m), member) {
+    EACH_OF(m->cluster.members, m->cluster.members_nr, member) {
         json_auto_t *address = raft_address(m, member);
 
         if (address == NULL)
-            finding_error(&m->findings, "%s has no usable api_url", member_text(member, "name"));
+            finding_error(&m->findings, "%s has no usable api_url", member->name);
         else if (member != m->self && votes(m, member))
             json_array_append(partners, address);
     }
@@ -78,7 +78,7 @@ static json_t *raft_section(struct migration *m)
     if (!votes(m, m->self))
         json_object_set_new(raft, "voter", json_false());
     if (m->dynconf.standby_cluster != NULL) /* all of its data directories are those of standbys */
-        json_object_set_new(raft, "initial_primary", json_string(member_text(m->leader, "name")));
+        json_object_set_new(raft, "initial_primary", json_string(member_name(m->leader)));
     return raft;
 }
 
@@ -145,7 +145,7 @@ static bool ensure_password(struct migration *m)
     if (m->self != m->leader) {
         return finding_error(&m->findings,
                              "%s is missing; run this command on the leader, %s, first and copy the file here",
-                             m->password_file, member_text(m->leader, "name"));
+                             m->password_file, member_name(m->leader));
     }
     if (getrandom(bytes, sizeof(bytes), 0) != (ssize_t)sizeof(bytes))
         return finding_error(&m->findings, "cannot generate a password: %s", strerror(errno));

@@ -55,11 +55,11 @@ static bool check_identity(struct migration *m, const char *base)
 
 static bool read_members(struct migration *m, const char *base)
 {
-    m->cluster = ask(m, base, "/cluster");
-    if (m->cluster == NULL)
+    m->cluster = api_cluster_take(ask(m, base, "/cluster"));
+    if (!m->cluster.present)
         return false;
-    EACH_ITEM(migration_members(m), member) {
-        const char *name = member_text(member, "name");
+    EACH_OF(m->cluster.members, m->cluster.members_nr, member) {
+        const char *name = member->name;
 
         if (strcmp(name, m->cli->config->name) == 0)
             m->self = member;
@@ -68,7 +68,7 @@ static bool read_members(struct migration *m, const char *base)
         if (name[0] == '\0' || !config_name_valid(name))
             finding_error(&m->findings, "the member name '%s' is too long or has a slash; rename it first", name);
     }
-    if (json_array_size(migration_members(m)) > MEMBERS_MAX)
+    if (m->cluster.members_nr > MEMBERS_MAX)
         finding_error(&m->findings, "the cluster has more than %d members", MEMBERS_MAX);
     if (m->self == NULL)
         finding_error(&m->findings, "Patroni lists no member named %s", m->cli->config->name);
@@ -106,15 +106,15 @@ bool migrate_read_patroni(struct migration *m)
     return check_identity(m, base) && read_members(m, base) && read_config(m, base);
 }
 
-static void check_member(struct migration *m, const json_t *member)
+static void check_member(struct migration *m, const struct api_member *member)
 {
-    const char *name = member_text(member, "name"), *state = member_text(member, "state");
+    const char *name = member->name, *state = member->state_text;
 
-    if (strcmp(state, "running") != 0 && strcmp(state, "streaming") != 0 && strcmp(state, "in archive recovery") != 0)
+    if (!member_is_up(member))
         finding_error(&m->findings, "%s is '%s'; repair or remove it under Patroni first", name, state);
-    if (member_flag(member, "pending_restart"))
+    if (member->pending_restart)
         finding_warning(&m->findings, "%s has a pending restart, which stays pending", name);
-    if (json_object_get(member, "scheduled_restart") != NULL)
+    if (member->scheduled_restart.present)
         finding_warning(&m->findings, "the scheduled restart of %s is not carried over", name);
 }
 
@@ -141,9 +141,9 @@ void migrate_check_patroni(struct migration *m, const struct config *config)
 {
     size_t voters = config->raft.partner_addrs.n + config->raft.voter;
 
-    EACH_ITEM(migration_members(m), member)
+    EACH_OF(m->cluster.members, m->cluster.members_nr, member)
         check_member(m, member);
-    if (json_object_get(m->cluster, "scheduled_switchover") != NULL)
+    if (m->cluster.scheduled_switchover.present)
         finding_warning(&m->findings, "the scheduled switchover is not carried over");
     if (m->self == m->leader)
         check_saved_config(m, config);

@@ -45,10 +45,10 @@ void migrate_passfile(const struct config *config, char ret[CLI_TEXT_LEN])
 }
 
 /* Any member may become this one's upstream. */
-static void check_logins(struct migration *m, const struct config *config, const json_t *member)
+static void check_logins(struct migration *m, const struct config *config, const struct api_member *member)
 {
     const struct config_postgresql *pg = &config->postgresql;
-    const char *name = member_text(member, "name"), *host = member_text(member, "host");
+    const char *name = member->name, *host = member->host;
     PGconn *conn;
 
     if (member == m->self || host[0] == '\0')
@@ -244,8 +244,8 @@ static bool check_mode(struct migration *m, const struct config *config, PGconn 
     struct server_replication server = {.standby_tags = tags};
     const char *conflict;
 
-    EACH_ITEM(migration_members(m), member) {
-        json_t *own = json_object_get(member, "tags");
+    EACH_OF(m->cluster.members, m->cluster.members_nr, member) {
+        json_t *own = member->tags.whole;
 
         if (member != m->leader)
             json_array_append(tags, own != NULL ? own : json_null());
@@ -312,6 +312,6 @@ void migrate_check_postgres(struct migration *m, const struct config *config)
         check_server(m, config, conn);
     }
     PQfinish(conn);
-    EACH_ITEM(migration_members(m), member)
+    EACH_OF(m->cluster.members, m->cluster.members_nr, member)
         check_logins(m, config, member);
 }

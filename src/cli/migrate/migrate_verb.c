@@ -166,7 +166,7 @@ static void print_steps(const struct migration *m)
     cli_say(cli, "2. Suspend whatever routes clients by Patroni's REST API or store, such as HAProxy's health checks.");
     cli_say(cli, "3. patronictl -c %s pause --wait", cli->config_file);
     cli_say(cli, "4. On the leader, %s, first and then on the others: systemctl disable --now patroni",
-            member_text(m->leader, "name"));
+            member_name(m->leader));
     cli_say(cli, "   The unit must have KillMode=process, or systemd stops PostgreSQL too.");
     cli_say(cli, "   Then on every member: systemctl mask patroni");
     cli_say(cli, "   A disabled unit can still be started, and would overwrite PostgreSQL's files.");
@@ -197,7 +197,7 @@ int migrate_verb(struct cli *cli)
                           "ready to migrate", "not ready to migrate");
     if (rv == 0)
         print_steps(&m);
-    json_decref(m.cluster);
+    json_document_close(&m.cluster);
     dynconf_close(&m.dynconf);
     return rv;
 }

@@ -102,8 +102,7 @@ static enum standing standing_of_removed(const struct inquiry *inquiry, const st
 static void add_members(struct inquiry *inquiry, const struct state *state)
 {
     for (unsigned i = 0; i < state->members_nr && inquiry->nr < ASKED_MAX; i++) {
-        json_auto_t *member = json_pack("{s:s}", "api_url", state->members[i].api_url);
-        bool is_new = member_base(member, inquiry->bases[inquiry->nr]);
+        bool is_new = api_url_base(state->members[i].api_url, inquiry->bases[inquiry->nr]);
 
         for (unsigned k = 0; is_new && k < inquiry->nr; k++)
             is_new = strcmp(inquiry->bases[k], inquiry->bases[inquiry->nr]) != 0;

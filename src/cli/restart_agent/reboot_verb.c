@@ -56,11 +56,12 @@ static int take_turn(const struct cli *cli, const struct cluster *c, uint64_t ti
         call_auto call = {0};
         int status = ask_for_turn(cli, c, &agreed, &call);
         const char *text = call.err != 0 ? call.errmsg : buf_cstr(&call.answer);
-        json_auto_t *started = status == 202 ? json_loads(text, 0, NULL) : NULL, *turn = NULL;
+        json_auto_t *started = status == 202 ? json_loads(text, 0, NULL) : NULL;
+        document_auto struct api_procedure turn = {0};
 
         if (started != NULL) {
             (void)procedure_follow(cli, c, member_count(started, "id"), &turn);
-            return member_is(turn, "state", "parked") ? 0 : cli_error(cli, "this host was not rebooted");
+            return turn.state == API_PROCEDURE_PARKED ? 0 : cli_error(cli, "this host was not rebooted");
         }
         snprintf(why, sizeof(why), "%.*s", (int)strcspn(text, "\n"), text);
         if (status != 409)
@@ -77,7 +78,7 @@ static bool losses_accepted(const struct cli *cli, const struct cluster *c)
 {
     bool agreed = cli_flag(cli, "force");
 
-    if (!member_is(cluster_leader(c), "name", cli->config->name) || !move_losses_warn(cli, c))
+    if (!same_text(member_name(cluster_leader(c)), cli->config->name) || !move_losses_warn(cli, c))
         return true;
     if (!agreed)
         (void)prompt_confirm(cli, &agreed, "The switchover before the reboot empties any unlogged tables. Continue?");
@@ -88,7 +89,7 @@ int reboot_verb(struct cli *cli)
 {
     const struct program reboot = {.argv = (const char *[]){"systemctl", "reboot", NULL}};
     uint64_t timeout_ms = DEFAULT_TIMEOUT_MS;
-    json_auto_t *turn = NULL;
+    document_auto struct api_procedure turn = {0};
     cluster_auto c = {0};
     char base[URL_LEN];
     bool open;
@@ -101,12 +102,12 @@ int reboot_verb(struct cli *cli)
     memcpy(c.base, base, sizeof(base)); /* the other hosts may reboot meanwhile */
     if (procedure_refresh(cli, &c, PROCEDURE_REBOOT, &turn) != 0)
         return 1;
-    open = member_is(turn, "state", "parked") || member_is(turn, "state", "running");
+    open = procedure_is_open(&turn);
     if (cli_flag(cli, "cancel") && !open)
         cli_say(cli, "No host has the turn to reboot");
     if (cli_flag(cli, "cancel"))
-        return open ? procedure_steer(cli, &c, turn, PROCEDURE_CANCEL) : 0;
-    if (open && member_is(turn, "member", cli->config->name))
+        return open ? procedure_steer(cli, &c, &turn, PROCEDURE_CANCEL) : 0;
+    if (open && same_text(turn.member, cli->config->name))
         return cli_error(cli, "this host has the turn already; if it is not rebooting, run `pgquorum reboot --cancel`");
     if (!losses_accepted(cli, &c))
         return cli_error(cli, "this host was not rebooted; --force gives up the rows of unlogged tables");

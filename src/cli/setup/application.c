@@ -224,11 +224,11 @@ static void create_database(struct db *db, const char *name, const char *owner, 
 
 int application_create(struct setup *s, const char *name, const json_t *options)
 {
-    cluster_auto c = {.document = setup_get(s, "/cluster")};
+    cluster_auto c = {.api = api_cluster_take(setup_get(s, "/cluster"))};
     const char *owner = cli_text(s->cli, "owner"), *reader = cli_text(s->cli, "read-only-user"), *present;
     struct creation creation = {.db = {.setup = s, .purpose = "create the database or a role"},
                                 .dry_run = cli_flag(s->cli, "dry-run"),
-                                .read_only = member_is(cluster_leader(&c), "role", "standby_leader")};
+                                .read_only = member_in_role(cluster_leader(&c), API_STANDBY_LEADER)};
     struct db *db = &creation.db;
     result_auto *found = NULL;
     int failure = SETUP_FAILED;

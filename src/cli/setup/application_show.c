@@ -63,7 +63,8 @@ static void explain_url(const struct setup *s, const struct cluster *c, const st
 /* A user who only `reads` is printed after the owner, and gets no advice again. */
 static void show_routes(struct setup *s, const char *name, const char *role, bool reads)
 {
-    cluster_auto c = {.document = setup_get(s, "/cluster"), .state = with_config_in_use(setup_get(s, "/state"))};
+    cluster_auto c = {.api = api_cluster_take(setup_get(s, "/cluster")),
+                      .state = with_config_in_use(setup_get(s, "/state"))};
     struct connection how = {.driver = FOR_ANY, .route = connection_usual_route(&c)};
     const char *prefix = reads ? "read_only_" : "";
     char found[NAME_LEN] = "";

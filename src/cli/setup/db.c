@@ -127,7 +127,7 @@ void db_open_leader(struct db *db, const struct cluster *c, const char *database
     db_attach(db, db_connect(db->setup, login));
     db_stop_logging(db);
     DB_RUN(db, "SELECT set_config('synchronous_commit', $1, false), set_config('client_encoding', 'UTF8', false)",
-           json_array_size(cluster_members(c)) == 1 ? "local" : "on");
+           c->api.members_nr == 1 ? "local" : "on");
 }
 
 void db_close(struct db *db)

@@ -364,7 +364,7 @@ int from_backup_take_over(struct setup *s, json_t *secret)
     rv = read_repository(s, section, secret, &settings);
     if (rv == 0)
         rv = cluster_find(&cli, NULL, &c);
-    if (rv == 0 && json_given(c.document, "backups") == NULL)
+    if (rv == 0 && !c.api.backups.present)
         rv = backup_setup_run(&cli, &c, section, secret, true);
     return rv == 0 ? 0 : setup_fail(s, SETUP_FAILED, "the cluster runs, but takes no backups yet; repeat the command");
 }

@@ -79,17 +79,13 @@ static int check_repeated(struct setup *s, const char *adopted)
 
 /* ---- waiting ---- */
 
-static const json_t *running_leader(const json_t *cluster)
+static const struct api_member *running_leader(const struct api_cluster *cluster)
 {
-    EACH_ITEM(json_object_get(cluster, "members"), member) {
-        if (member_is_leader(member) && member_is(member, "state", "running"))
-            return member;
-    }
-    return NULL;
+    return FIRST_OF(cluster->members, cluster->members_nr, m, member_is_leader(m) && m->state == API_RUNNING);
 }
 
 /* Tries the replication login, which the next member will need for its base backup. */
-static bool admits_standby(const struct setup *s, const json_t *leader, char progress[CLI_TEXT_LEN])
+static bool admits_standby(const struct setup *s, const struct api_member *leader, char progress[CLI_TEXT_LEN])
 {
     const struct config *config = s->cli->config;
     conn_auto *conn = connect_as(config, (struct login){.role = &config->postgresql.replication, .member = leader});
@@ -103,15 +99,15 @@ static bool admits_standby(const struct setup *s, const json_t *leader, char pro
 static int check_writable(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN])
 {
     json_auto_t *node = setup_get(s, "/patroni"), *state = setup_get(s, "/state");
-    json_auto_t *cluster = setup_get(s, "/cluster");
-    const json_t *leader = running_leader(cluster);
+    document_auto struct api_cluster cluster = api_cluster_take(setup_get(s, "/cluster"));
+    const struct api_member *leader = running_leader(&cluster);
     size_t *members = ctx;
     bool ready;
 
     snprintf(progress, CLI_TEXT_LEN, "%s", member_text(json_object_get(node, "pgquorum"), "reason"));
-    ready = leader != NULL && member_flag(cluster, "quorum") && member_text(state, "initialize")[0] != '\0' &&
+    ready = leader != NULL && cluster.quorum.value && member_text(state, "initialize")[0] != '\0' &&
             admits_standby(s, leader, progress);
-    *members = json_array_size(json_object_get(cluster, "members"));
+    *members = cluster.members_nr;
     return ready ? 0 : SETUP_WAITING;
 }
 

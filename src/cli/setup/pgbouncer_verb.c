@@ -20,7 +20,7 @@
 /* The file keeps its text, comments included, and gets one more section. */
 static int append_section(struct setup *s)
 {
-    cluster_auto cluster = {.document = setup_get(s, "/cluster")};
+    cluster_auto cluster = {.api = api_cluster_take(setup_get(s, "/cluster"))};
     const char *mode = cluster_pools_by_transaction(&cluster) ? "transaction" : "session";
     json_auto_t *document = json_pack("{s:{s:s}}", "pgbouncer", "pool_mode", mode);
     char draft[PATH_MAX];

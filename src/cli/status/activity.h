@@ -7,7 +7,7 @@
 
 /* Reads what a member's PostgreSQL is busy with, as `activity --format json` prints it. A part that cannot be read is
  * null, and "notes" says why. NULL if the login fails; that error is printed. `errors` are those of GET /clients. */
-json_t *activity_read(const struct cli *cli, const json_t *member, const json_t *errors);
+json_t *activity_read(const struct cli *cli, const struct api_member *member, const json_t *errors);
 
 /* The "members" with their answers to GET /samples, and "notes" on those without one. Without a `name`, they are
  * those that were the primary in that period, or else all. */

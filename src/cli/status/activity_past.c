@@ -34,7 +34,7 @@ static int64_t step_for(int64_t span_s)
 }
 
 /* NULL with a note. */
-static json_t *read_member(const struct cli *cli, const json_t *member, const char *path, json_t *notes)
+static json_t *read_member(const struct cli *cli, const struct api_member *member, const char *path, json_t *notes)
 {
     call_auto call = {.errmsg = "its address is unknown"};
     char base[URL_LEN];
@@ -43,12 +43,12 @@ static json_t *read_member(const struct cli *cli, const json_t *member, const ch
     const char *why = answered ? buf_cstr(&call.answer) : call.errmsg;
 
     if (json_given(answer, "write_error") != NULL) {
-        json_array_append_new(notes, json_sprintf("%s cannot write its history: %s", member_text(member, "name"),
-                                                  member_text(answer, "write_error")));
+        json_array_append_new(
+            notes, json_sprintf("%s cannot write its history: %s", member->name, member_text(answer, "write_error")));
     }
     if (json_given(answer, "figures") != NULL)
         return json_incref(answer);
-    json_array_append_new(notes, json_sprintf("No history of %s: %.200s", member_text(member, "name"), why));
+    json_array_append_new(notes, json_sprintf("No history of %s: %.200s", member->name, why));
     return NULL;
 }
 
@@ -73,8 +73,8 @@ json_t *activity_past_read(const struct cli *cli, const struct cluster *c, const
         json_array_append_new(notes, json_string("The history holds one week"));
     snprintf(path, sizeof(path), "/samples?since=%" PRId64 "&until=%" PRId64 "&step=%" PRId64 "&details=true", since,
              period->until_s, step_for(period->until_s - since));
-    EACH_ITEM(cluster_members(c), member) {
-        bool is_wanted = name == NULL || member_is(member, "name", name);
+    EACH_OF(c->api.members, c->api.members_nr, member) {
+        bool is_wanted = name == NULL || same_text(member->name, name);
         json_t *history = is_wanted ? read_member(cli, member, path, notes) : NULL;
 
         if (has_been_primary(history))

@@ -95,7 +95,7 @@ static const char tables_sql[] =
 
 struct reading {
     const struct cli *cli;
-    const json_t *member;
+    const struct api_member *member;
     const json_t *errors;
     PGconn *conn;
     json_t *notes;
@@ -231,7 +231,7 @@ static bool awaits_login(const struct reading *r, const char *database)
 {
     EACH_ITEM(r->errors, error) {
         if (member_flag(error, "awaits_login") && member_is(error, "database", database) &&
-            member_is(error, "member", member_text(r->member, "name")))
+            member_is(error, "member", member_name(r->member)))
             return true;
     }
     return false;
@@ -268,14 +268,14 @@ static json_t *read_tables(struct reading *r)
     return largest;
 }
 
-json_t *activity_read(const struct cli *cli, const json_t *member, const json_t *errors)
+json_t *activity_read(const struct cli *cli, const struct api_member *member, const json_t *errors)
 {
     json_auto_t *notes = json_array();
     struct reading r = {.cli = cli, .member = member, .errors = errors, .notes = notes};
     json_t *activity = NULL;
 
     if (log_in(&r, NULL)) {
-        activity = json_pack("{s:s}", "member", member_text(member, "name"));
+        activity = json_pack("{s:s}", "member", member->name);
         read_problems(&r, activity);
         json_add(activity, "applications", read_json(&r, "the connections", applications_sql));
         json_add(activity, "waits", read_json(&r, "the locks", waits_sql));
@@ -285,7 +285,7 @@ json_t *activity_read(const struct cli *cli, const json_t *member, const json_t 
         json_object_set(activity, "notes", notes);
     } else {
         (void)cli_error(cli, "cannot log in to %s: %s`pgquorum doctor` needs no session, and may name the cause",
-                        member_text(member, "name"), PQerrorMessage(r.conn));
+                        member->name, PQerrorMessage(r.conn));
     }
     PQfinish(r.conn);
     return activity;

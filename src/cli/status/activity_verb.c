@@ -204,7 +204,8 @@ static void add_clients(json_t *activity, const json_t *clients, enum format for
     json_add(activity, "errors", json_incref(errors));
 }
 
-static int show_member(const struct cli *cli, const struct cluster *c, const json_t *member, enum format format)
+static int show_member(const struct cli *cli, const struct cluster *c, const struct api_member *member,
+                       enum format format)
 {
     json_auto_t *clients = cli_get_json(cli, c->base, "/clients");
     json_auto_t *activity =
@@ -260,7 +261,7 @@ int activity_verb(struct cli *cli)
 {
     const char *name = cli_text(cli, "member");
     cluster_auto c = {0};
-    const json_t *member;
+    const struct api_member *member;
     struct cli_period period;
     enum format format;
     int rv = format_get(cli, &format);
@@ -277,7 +278,7 @@ int activity_verb(struct cli *cli)
         return show_past(cli, &c, name, &period, format);
     cluster_say_quorum(cli, &c);
     member = name != NULL ? cluster_member(&c, name) : cluster_leader(&c);
-    if (member_text(member, "host")[0] != '\0' && !foreign_at_member(cli, member))
+    if (member != NULL && member->host[0] != '\0' && !foreign_at_member(cli, member))
         return show_member(cli, &c, member, format);
     if (name != NULL)
         return cli_error(cli, "the cluster has no database member %s; see `pgquorum list`", name);

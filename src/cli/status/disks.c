@@ -58,30 +58,28 @@ static void describe_trend(const json_t *disk, char *ret, size_t len)
 }
 
 /* A member whose API this host cannot reach still publishes the size of its data disk. */
-static void print_disk(const struct cli *cli, const json_t *member)
+static void print_disk(const struct cli *cli, const struct api_member *member)
 {
-    const json_t *disk = json_given(json_given(json_given(member, "pgquorum"), "disks"), "data");
-    json_auto_t *activity = disk != NULL ? member_get_json(cli, member, "/activity") : NULL;
+    const struct api_disk *known = &member->pgquorum.disks.data;
+    json_auto_t *activity = known->present ? member_get_json(cli, member, "/activity") : NULL;
+    const json_t *disk = json_given(activity, "disk"); /* with its trend */
+    uint64_t size = disk != NULL ? member_count(disk, "size_bytes") : known->size_bytes;
+    uint64_t free_bytes = disk != NULL ? member_count(disk, "free_bytes") : known->free_bytes;
     char free_text[NAME_LEN], trend[REASON_LEN];
-    uint64_t size, free_bytes;
 
-    if (json_given(activity, "disk") != NULL)
-        disk = json_given(activity, "disk");
-    size = member_count(disk, "size_bytes");
-    free_bytes = member_count(disk, "free_bytes");
     if (size == 0)
         return;
     json_array_append_new(result_list(cli, "disks"),
-                          json_pack("{s:s, s:I, s:I, s:O?}", "member", member_text(member, "name"), "size_bytes",
-                                    (json_int_t)size, "free_bytes", (json_int_t)free_bytes, "full_in_seconds",
+                          json_pack("{s:s, s:I, s:I, s:O?}", "member", member->name, "size_bytes", (json_int_t)size,
+                                    "free_bytes", (json_int_t)free_bytes, "full_in_seconds",
                                     json_given(disk, "full_in_seconds")));
     describe_trend(disk, trend, sizeof(trend));
-    cli_say(cli, "Disk of %s: %.0f%% used, %s free; %s", member_text(member, "name"),
-            100 - 100 * (double)free_bytes / (double)size, size_in_words(free_bytes, free_text), trend);
+    cli_say(cli, "Disk of %s: %.0f%% used, %s free; %s", member->name, 100 - 100 * (double)free_bytes / (double)size,
+            size_in_words(free_bytes, free_text), trend);
 }
 
 void disks_print(const struct cli *cli, const struct cluster *c)
 {
-    EACH_ITEM(cluster_members(c), member)
+    EACH_OF(c->api.members, c->api.members_nr, member)
         print_disk(cli, member);
 }

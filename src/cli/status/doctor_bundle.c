@@ -120,7 +120,7 @@ static bool write_route(struct bundle *b, const char *name, const char *base, co
     return answered;
 }
 
-static void write_member(struct bundle *b, const json_t *member)
+static void write_member(struct bundle *b, const struct api_member *member)
 {
     static const char *const paths[] = {"/patroni",
                                         "/findings",
@@ -141,7 +141,7 @@ static void write_member(struct bundle *b, const json_t *member)
     bool answers = member_base(member, base);
 
     for (const char *const *path = paths; answers && *path != NULL; path++)
-        answers = write_route(b, member_text(member, "name"), base, *path);
+        answers = write_route(b, member->name, base, *path);
 }
 
 /* The unit's journal also has the output of PostgreSQL and of callbacks. Only the name of its process tells those from
@@ -241,7 +241,7 @@ int doctor_bundle(struct cli *cli, const char *path, int (*report)(struct cli *c
     cli->io.out = open_memstream(&findings, &len);
     if (cli->io.out != NULL) {
         (void)report(cli, &c);
-        if (c.document == NULL && cli->config != NULL && cli->nodes == NULL && name_other_members(cli, &nodes))
+        if (!c.api.present && cli->config != NULL && cli->nodes == NULL && name_other_members(cli, &nodes))
             (void)report(cli, &c);
         fclose(cli->io.out);
     }
@@ -255,7 +255,7 @@ int doctor_bundle(struct cli *cli, const char *path, int (*report)(struct cli *c
         write_part(&b, "this host", "doctor", findings != NULL && len > 0 ? findings : "no member answers");
         write_this_host(&b);
     }
-    EACH_ITEM(cluster_members(&c), member)
+    EACH_OF(c.api.members, c.api.members_nr, member)
         write_member(&b, member);
     free(findings);
     cli->nodes = cli->nodes_are_own ? NULL : cli->nodes;

@@ -92,12 +92,12 @@ static int ask_node(struct doctor *d, const char *base, unsigned timeout_ms, boo
 
 /* The agents judge the port of a member that they hear from: it may be closed to this host on purpose. If they miss
  * the member too, its port is not the cause, and their finding needs no more grace. */
-static void add_unreachable(struct doctor *d, const json_t *member)
+static void add_unreachable(struct doctor *d, const struct api_member *member)
 {
-    const char *name = member_text(member, "name");
+    const char *name = member->name;
     struct judgement *j = &d->judgement;
     const struct finding *missed = judgement_find(j, "member_unreachable", name);
-    bool is_heard = d->judged && !member_is(member, "state", "unreachable");
+    bool is_heard = d->judged && member->state != API_UNREACHABLE;
 
     if (missed == NULL && !is_heard)
         missed = judgement_find(j, "member_too_old", name);
@@ -107,7 +107,7 @@ static void add_unreachable(struct doctor *d, const json_t *member)
         FINDING_ADD(j, api_certificate_refused, name, name, d->certificate)->level =
             is_heard ? FINDING_NOTE : FINDING_WRONG;
     } else if (judgement_find(j, "api_unreachable", name) == NULL) {
-        FINDING_ADD(j, api_unreachable, name, name, member_text(member, "api_url"), "this host")->level =
+        FINDING_ADD(j, api_unreachable, name, name, member->api_url, "this host")->level =
             is_heard ? FINDING_NOTE : FINDING_WRONG;
     }
 }
@@ -118,9 +118,9 @@ static void ask_members(struct doctor *d)
     char base[URL_LEN];
     bool taken;
 
-    EACH_ITEM(cluster_members(d->cluster), member) {
-        const char *name = member_text(member, "name");
-        unsigned timeout_ms = strcmp(member_text(member, "state"), "unreachable") == 0 ? CLI_FIND_MS : CLI_PATIENT_MS;
+    EACH_OF(d->cluster->api.members, d->cluster->api.members_nr, member) {
+        const char *name = member->name;
+        unsigned timeout_ms = member->state == API_UNREACHABLE ? CLI_FIND_MS : CLI_PATIENT_MS;
         int status;
 
         /* It was admitted a moment ago, or the agents judge its absence in a reboot. */
@@ -157,15 +157,10 @@ static void check_own_file(struct doctor *d)
 
 static bool restores_have_ended(const struct doctor *d)
 {
-    json_auto_t *all = cli_get_json(d->cli, d->cluster->base, "/procedures");
+    document_auto struct api_procedures all = api_procedures_take(cli_get_json(d->cli, d->cluster->base, "/procedures"));
 
-    EACH_ITEM(json_object_get(all, "procedures"), row) {
-        bool open = member_is(row, "state", "running") || member_is(row, "state", "parked");
-
-        if (open && member_is(row, "kind", PROCEDURE_RESTORE))
-            return false;
-    }
-    return member_flag(all, "quorum");
+    return all.quorum &&
+           !ANY_OF(all.procedures, all.procedures_nr, p, procedure_is_open(p) && same_text(p->kind, PROCEDURE_RESTORE));
 }
 
 static void add_restore_directory(void *ctx, const struct neighbour *row, const char *path)
@@ -245,7 +240,7 @@ static void list_kept_data(const struct judgement *j, struct buf *out)
 static void list_imports(const struct cli *cli, const struct cluster *c, const struct judgement *j, struct buf *out)
 {
     const struct finding *found = FIRST_OF(j->list, j->nr, f, starts_with(f->code, "import_"));
-    const json_t *leader = cluster_leader(c);
+    const struct api_member *leader = cluster_leader(c);
     conn_auto *primary = NULL;
     json_auto_t *imports = NULL;
 
@@ -277,7 +272,7 @@ static void print_route(const struct cli *cli, const struct cluster *c, enum con
 /* `j` has only what needs action. */
 static void print_status(const struct cli *cli, const struct cluster *c, const struct judgement *j, const char *more)
 {
-    const json_t *backups = json_given(c->document, "backups");
+    const struct api_backups *backups = &c->api.backups;
 
     if (j->nr == 0)
         cli_say(cli, "The cluster %s is healthy.", c->name);
@@ -294,35 +289,40 @@ static void print_status(const struct cli *cli, const struct cluster *c, const s
     disks_print(cli, c);
     if (more[0] != '\0')
         cli_say(cli, "%s", more);
-    if (json_given(backups, "last_backup") != NULL)
-        cli_say(cli, "Last backup: %s, in %s", member_text(backups, "last_backup"), member_text(backups, "repository"));
-    else if (c->quorum && !member_is(cluster_leader(c), "role", "standby_leader")) /* that takes no backups */
-        cli_say(cli, "Last backup: none by pgquorum; run `pgquorum backup %s`", backups != NULL ? "now" : "setup");
+    if (backups->last_backup[0] != '\0')
+        cli_say(cli, "Last backup: %s, in %s", backups->last_backup, backups->repository);
+    else if (c->quorum && !member_in_role(cluster_leader(c), API_STANDBY_LEADER)) /* that takes no backups */
+        cli_say(cli, "Last backup: none by pgquorum; run `pgquorum backup %s`", backups->present ? "now" : "setup");
 }
 
-static void record_member(const struct cli *cli, const json_t *member)
+static void record_member(const struct cli *cli, const struct api_member *member)
 {
-    static const char *const fields[] = {"name", "role", "state", "host", "port", "site", "timeline", "lag"};
-    json_t *row = json_pack("{s:b}", "pending_restart", member_flag(member, "pending_restart"));
+    json_t *row = json_pack("{s:b}", "pending_restart", member->pending_restart);
 
-    EACH_OF(fields, LENGTH_OF(fields), field)
-        json_object_set(row, *field, json_given(member, *field));
+    json_add_text(row, "name", member->name);
+    json_add_text(row, "role", member->role_text);
+    json_add_text(row, "state", member->state_text);
+    json_add_text(row, "host", member->host);
+    json_add(row, "port", member->port != 0 ? json_integer((json_int_t)member->port) : NULL);
+    json_add_text(row, "site", member->site);
+    json_add(row, "timeline", member->timeline != 0 ? json_integer((json_int_t)member->timeline) : NULL);
+    json_add(row, "lag", json_number_json(member->lag));
     json_array_append_new(result_list(cli, "members"), row);
 }
 
 /* `j` still has the notes. A finding's quote is left out, since it may hold a row's values. */
 static void record_status(const struct cli *cli, const struct cluster *c, const struct judgement *j)
 {
-    const json_t *backups = json_given(c->document, "backups");
+    const struct api_backups *backups = &c->api.backups;
     json_t *findings = result_list(cli, "findings");
     enum finding_level level = judgement_level(j);
 
     json_add_text(cli->result, "scope", c->name);
     json_add_text(cli->result, "health", level > FINDING_NOTE ? finding_level_name(level) : "healthy");
-    json_add_text(cli->result, "leader", member_text(cluster_leader(c), "name"));
-    json_add_text(cli->result, "last_backup", member_text(backups, "last_backup"));
-    json_add_text(cli->result, "repository", member_text(backups, "repository"));
-    EACH_ITEM(cluster_members(c), member)
+    json_add_text(cli->result, "leader", member_name(cluster_leader(c)));
+    json_add_text(cli->result, "last_backup", backups->last_backup);
+    json_add_text(cli->result, "repository", backups->repository);
+    EACH_OF(c->api.members, c->api.members_nr, member)
         record_member(cli, member);
     EACH_OF(j->list, j->nr, f) {
         json_array_append_new(findings, json_pack("{s:s, s:s, s:s?, s:s, s:s, s:s}", "level",

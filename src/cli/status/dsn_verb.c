@@ -186,7 +186,7 @@ int dsn_verb(struct cli *cli)
     const char *format = cli_text(cli, "format"), *role;
     bool one = format == NULL || strcmp(format, "host") == 0;
     struct connection how = {0};
-    const json_t *member = NULL;
+    const struct api_member *member = NULL;
     cluster_auto c = {0};
     int rv;
 
@@ -202,16 +202,16 @@ int dsn_verb(struct cli *cli)
         (rv = cluster_find(cli, cli->args.texts_nr > 0 ? cli->args.texts[0] : NULL, &c)) != 0)
         return rv;
     cluster_say_quorum(cli, &c);
-    for (size_t i = 0; member == NULL && i < json_array_size(cluster_members(&c)); i++) {
-        if (member_is_asked_for(cli, json_array_get(cluster_members(&c), i), role))
-            member = json_array_get(cluster_members(&c), i);
+    for (size_t i = 0; member == NULL && i < c.api.members_nr; i++) {
+        if (member_is_asked_for(cli, &c.api.members[i], role))
+            member = &c.api.members[i];
     }
     how.only = cli_text(cli, "member") != NULL ? member : NULL;
     how.prefer_standby = strcmp(role, "replica") == 0 || strcmp(role, "standby") == 0;
     if (member == NULL && (one || cli_text(cli, "member") != NULL))
         rv = cli_error(cli, "Can not find a suitable member");
     else if (one)
-        cli_say(cli, "host=%s port=%d", member_text(member, "host"), (int)member_count(member, "port"));
+        cli_say(cli, "host=%s port=%d", member->host, (int)member->port);
     else
         rv = print_connection(cli, &c, &how);
     if (rv == 0 && one && member_is_leader(member) && cli_text(cli, "member") == NULL)

@@ -45,6 +45,7 @@ static void explain_print(const struct cli *cli, const struct cluster *c, const 
 {
     const json_t *members = json_object_get(answer, "members");
     const json_t *voters = json_object_get(answer, "voters");
+    document_auto struct api_cluster shown = api_cluster_take(json_incref((json_t *)answer));
     unsigned needed = (unsigned)member_count(voters, "needed");
 
     cli_say(cli, "%s: %s", member_text(answer, "scope"), member_text(answer, "summary"));
@@ -52,7 +53,7 @@ static void explain_print(const struct cli *cli, const struct cluster *c, const 
         cli_say(cli, "%u of %u voters answer, %u %s needed", (unsigned)member_count(voters, "reachable"),
                 (unsigned)member_count(voters, "all"), needed, needed == 1 ? "is" : "are");
     }
-    sites_print(answer, cli->io.out);
+    sites_print(shown.sites, shown.sites_nr, cli->io.out);
     refusals_print(c, cli->io.out);
     remedies_print(cli, json_object_get(answer, "remedies"));
     EACH_ITEM(members, member) {

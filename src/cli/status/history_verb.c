@@ -35,14 +35,14 @@ static json_t *collect(const struct cli *cli, const struct cluster *c)
 {
     json_t *all = NULL;
 
-    EACH_ITEM(cluster_members(c), member) {
-        bool reachable = !member_is(member, "state", "unreachable");
+    EACH_OF(c->api.members, c->api.members_nr, member) {
+        bool reachable = member->state != API_UNREACHABLE;
         json_auto_t *answer = reachable ? member_get_json(cli, member, "/changes") : NULL;
 
         if (all == NULL && json_is_array(answer))
             all = json_array();
         for (size_t k = 0; k < json_array_size(answer); k++)
-            merge(all, json_array_get(answer, k), member_text(member, "name"));
+            merge(all, json_array_get(answer, k), member->name);
     }
     return all;
 }

@@ -36,56 +36,54 @@ static json_t *role_cell(const char *role)
 }
 
 /* Ports matter when one is unusual or two members share a host. */
-static bool ports_shown(const json_t *members)
+static bool ports_shown(const struct api_cluster *cluster)
 {
-    EACH_ITEM_AT(members, i, one) {
-        const json_t *port = json_object_get(one, "port");
-        const char *host = member_text(one, "host");
-
-        if (json_is_integer(port) && json_integer_value(port) != 5432)
+    EACH_OF(cluster->members, cluster->members_nr, one) {
+        if (one->port != 0 && one->port != 5432)
             return true;
-        for (size_t j = 0; j < i && host[0] != '\0'; j++) {
-            if (member_is(json_array_get(members, j), "host", host))
-                return true;
-        }
+        if (one->host[0] != '\0' && ANY_OF(cluster->members, one - cluster->members, m, same_text(m->host, one->host)))
+            return true;
     }
     return false;
 }
 
-static json_t *host_cell(const json_t *member, bool with_port)
+static json_t *host_cell(const struct api_member *member, bool with_port)
 {
-    const char *host = member_text(member, "host");
-    const json_t *port = json_object_get(member, "port");
+    const char *host = member->host;
 
     if (host[0] == '\0')
         return json_null();
-    if (!with_port || !json_is_integer(port))
+    if (!with_port || member->port == 0)
         return json_string(host);
-    return json_sprintf("%s:%d", host, (int)json_integer_value(port));
+    return json_sprintf("%s:%d", host, (int)member->port);
 }
 
-static json_t *lag_cell(const json_t *lag)
+static json_t *text_cell(const char *text)
 {
-    json_int_t bytes = json_integer_value(lag), mb = bytes >> 20, rest = bytes & ((1 << 20) - 1);
+    return text[0] != '\0' ? json_string(text) : json_null();
+}
 
-    if (!json_is_integer(lag))
+static json_t *lag_cell(struct json_number lag)
+{
+    json_int_t bytes = lag.value, mb = bytes >> 20, rest = bytes & ((1 << 20) - 1);
+
+    if (!lag.known)
         return json_null();
     return json_integer(rest > 1 << 19 || (rest == 1 << 19 && mb % 2 == 1) ? mb + 1 : mb);
 }
 
 /* Receive or replay position; a member that publishes `lsn` only is shown by its state. */
-static void position_cells(json_t *row, const json_t *member, bool receive)
+static void position_cells(json_t *row, const struct api_member *member, bool receive)
 {
-    const json_t *lsn = json_object_get(member, receive ? "receive_lsn" : "replay_lsn");
-    const json_t *lag = json_object_get(member, receive ? "receive_lag" : "replay_lag");
-    bool old = json_object_get(member, "receive_lsn") == NULL &&
-               json_object_get(member, "replay_lsn") == NULL;
+    const char *lsn = receive ? member->receive_lsn : member->replay_lsn;
+    struct json_number lag = receive ? member->receive_lag : member->replay_lag;
+    bool old = member->receive_lsn[0] == '\0' && member->replay_lsn[0] == '\0';
 
     if (member_is_leader(member))
-        lsn = lag = NULL;
-    else if (old && receive == (strcmp(member_text(member, "state"), "streaming") == 0))
-        lsn = json_object_get(member, "lsn"), lag = json_object_get(member, "lag");
-    json_array_append_new(row, json_pack("s?", json_string_value(lsn)));
+        lsn = "", lag = (struct json_number){0};
+    else if (old && receive == (member->state == API_STREAMING))
+        lsn = member->lsn, lag = member->lag;
+    json_array_append_new(row, text_cell(lsn));
     json_array_append_new(row, lag_cell(lag));
 }
 
@@ -103,10 +101,10 @@ static json_t *buf_cell(struct buf *text)
     return cell != NULL ? cell : json_null();
 }
 
-static json_t *reason_cell(const json_t *member, enum format format)
+static json_t *reason_cell(const struct api_member *member, enum format format)
 {
     const char *gap = "", *next_gap = format == FORMAT_TSV ? ", " : "\n"; /* a member is one line there */
-    json_t *reasons = json_object_get(member, "pending_restart_reason");
+    json_t *reasons = member->pending_restart_reason;
     buf_auto text = {.max = CELL_MAX};
 
     EACH_PAIR(reasons, name, change) {
@@ -122,11 +120,10 @@ static json_t *reason_cell(const json_t *member, enum format format)
     return buf_cell(&text);
 }
 
-static json_t *scheduled_cell(const json_t *member)
+static json_t *scheduled_cell(const struct api_member *member)
 {
-    const json_t *scheduled = json_object_get(member, "scheduled_restart");
-    const char *version = member_text(scheduled, "postgres_version");
-    const char *schedule = member_text(scheduled, "schedule");
+    const char *version = member->scheduled_restart.postgres_version;
+    const char *schedule = member->scheduled_restart.schedule;
 
     if (schedule[0] == '\0')
         return json_null();
@@ -134,9 +131,9 @@ static json_t *scheduled_cell(const json_t *member)
 }
 
 /* One tag a line, or on one line as {a: 1, b: x}. */
-static json_t *tags_cell(const json_t *member, enum format format)
+static json_t *tags_cell(const struct api_member *member, enum format format)
 {
-    json_t *tags = json_object_get(member, "tags");
+    json_t *tags = member->tags.whole;
     buf_auto text = {.max = CELL_MAX};
 
     if (json_object_size(tags) == 0)
@@ -157,32 +154,29 @@ static json_t *tags_cell(const json_t *member, enum format format)
 }
 
 /* "creating replica (42%)" for people, the bare state for programs. */
-static json_t *state_cell(const json_t *member, bool pretty)
+static json_t *state_cell(const struct api_member *member, bool pretty)
 {
-    const json_t *percent = json_object_get(member, "task_percent");
-    const char *state = member_text(member, "state");
-    int number = (int)json_integer_value(percent);
+    const char *state = member->state_text;
+    int number = (int)member->task_percent.value;
 
-    if (pretty && member_text(member, "refused")[0] != '\0')
+    if (pretty && member->refused[0] != '\0')
         return json_string("refused");
-    if (!pretty || !json_is_integer(percent))
+    if (!pretty || !member->task_percent.known)
         return json_string(state);
-    if (strcmp(state, "creating replica") == 0)
+    if (member->state == API_CREATING_REPLICA)
         return json_sprintf("%s (%d%%)", state, number);
-    return json_sprintf("%s (%s %d%%)", state, member_text(member, "task"), number);
+    return json_sprintf("%s (%s %d%%)", state, member->task, number);
 }
 
-static json_t *progress_cell(const json_t *member, enum format format)
+static json_t *progress_cell(const struct api_member *member, enum format format)
 {
-    json_t *percent = json_object_get(member, "task_percent");
-
-    if (!json_is_integer(percent) || is_pretty(format))
+    if (!member->task_percent.known || is_pretty(format))
         return json_null();
     if (format == FORMAT_TSV)
-        return json_sprintf("%d%%", (int)json_integer_value(percent));
-    return json_pack("{s:O,s:O*,s:O*}", "percent", percent, "bytes",
-                     json_object_get(member, "task_bytes"), "total_bytes",
-                     json_object_get(member, "task_total_bytes"));
+        return json_sprintf("%d%%", (int)member->task_percent.value);
+    return json_pack("{s:o,s:o*,s:o*}", "percent", json_number_json(member->task_percent), "bytes",
+                     json_number_json(member->task_bytes), "total_bytes",
+                     json_number_json(member->task_total_bytes));
 }
 
 /* ---- the table ---- */
@@ -190,29 +184,29 @@ static json_t *progress_cell(const json_t *member, enum format format)
 struct listing {
     const struct cluster *cluster;
     enum format format;
-    json_t *members, *rows; /* the members are sorted by name */
-    json_t *done;           /* the names of those that have a row, as keys */
+    struct api_cluster shown; /* the members to list, sorted by name */
+    json_t *rows;
+    json_t *done;             /* the names of those that have a row, as keys */
 };
 
 /* `depth` is 0 outside a branch of the topology. */
-static void row_append(struct listing *l, const json_t *member, unsigned depth)
+static void row_append(struct listing *l, const struct api_member *member, unsigned depth)
 {
-    const char *name = member_text(member, "name");
-    const json_t *timeline = json_object_get(member, "timeline");
-    json_t *row = json_pack("[o, o, o, o, O?]",
+    const char *name = member->name;
+    json_t *row = json_pack("[o, o, o, o, o?]",
                             depth > 0 ? json_sprintf("%*s %s", 2 * (int)depth - 1, "+", name) : json_string(name),
-                            host_cell(member, ports_shown(cluster_members(l->cluster))),
-                            role_cell(member_text(member, "role")), state_cell(member, is_pretty(l->format)),
-                            json_is_integer(timeline) ? timeline : NULL);
+                            host_cell(member, ports_shown(&l->cluster->api)),
+                            role_cell(member->role_text), state_cell(member, is_pretty(l->format)),
+                            member->timeline != 0 ? json_integer((json_int_t)member->timeline) : NULL);
 
     position_cells(row, member, true);
     position_cells(row, member, false);
-    json_array_append_new(row, member_flag(member, "pending_restart") ? json_string("*") : json_null());
+    json_array_append_new(row, member->pending_restart ? json_string("*") : json_null());
     json_array_append_new(row, reason_cell(member, l->format));
     json_array_append_new(row, scheduled_cell(member));
     json_array_append_new(row, tags_cell(member, l->format));
     json_array_append_new(row, progress_cell(member, l->format));
-    json_array_append_new(row, json_pack("s?", json_string_value(json_object_get(member, "site"))));
+    json_array_append_new(row, text_cell(member->site));
     if (!is_pretty(l->format))
         json_array_insert_new(row, 0, json_string(l->cluster->name));
     json_array_append_new(l->rows, row);
@@ -220,16 +214,16 @@ static void row_append(struct listing *l, const json_t *member, unsigned depth)
 }
 
 /* The standbys that stream from the standby `parent`, or with NULL from the leader, each followed by its own. */
-static void branch_append(struct listing *l, const json_t *parent, unsigned depth)
+static void branch_append(struct listing *l, const struct api_member *parent, unsigned depth)
 {
-    EACH_ITEM(l->members, member) {
-        const json_t *from = json_find_named(l->members, member_text(json_object_get(member, "tags"), "replicatefrom"));
+    EACH_OF(l->shown.members, l->shown.members_nr, member) {
+        const struct api_member *from = members_named(&l->shown, member->tags.replicatefrom);
 
-        if (from == NULL && json_object_get(member, "site") != NULL) /* a standby site cascades without a tag */
-            from = json_find_named(l->members, member_text(json_object_get(member, "pgquorum"), "upstream"));
+        if (from == NULL && member->site[0] != '\0') /* a standby site cascades without a tag */
+            from = members_named(&l->shown, member->pgquorum.upstream);
         if (from == member || member_is_leader(from))
             from = NULL;
-        if (from == parent && !member_flag(l->done, member_text(member, "name"))) {
+        if (from == parent && !member_flag(l->done, member->name)) {
             row_append(l, member, depth);
             branch_append(l, member, depth + 1);
         }
@@ -238,26 +232,30 @@ static void branch_append(struct listing *l, const json_t *parent, unsigned dept
 
 static json_t *rows_build(const struct cluster *c, enum format format, const char *site)
 {
-    json_auto_t *sorted = json_array(), *done = json_object();
-    struct listing l = {.cluster = c, .format = format, .members = sorted, .rows = json_array(), .done = done};
+    json_auto_t *done = json_object();
+    document_auto struct json_pool pool = {0};
+    struct api_member *sorted = json_pool_array(&pool, c->api.members_nr, sizeof(*sorted));
+    struct listing l = {.cluster = c, .format = format, .shown.members = sorted, .rows = json_array(), .done = done};
 
-    EACH_ITEM(cluster_members(c), member) {
-        size_t at = 0;
+    if (sorted == NULL)
+        return l.rows;
+    EACH_OF(c->api.members, c->api.members_nr, member) {
+        size_t at = l.shown.members_nr;
 
-        if (site != NULL && !member_is(member, "site", site))
+        if (site != NULL && !same_text(member->site, site))
             continue;
-        while (at < json_array_size(sorted) &&
-               strcmp(member_text(json_array_get(sorted, at), "name"), member_text(member, "name")) <= 0)
-            at++;
-        json_array_insert(sorted, at, member);
+        for (; at > 0 && strcmp(sorted[at - 1].name, member->name) > 0; at--)
+            sorted[at] = sorted[at - 1];
+        sorted[at] = *member;
+        l.shown.members_nr++;
     }
-    EACH_ITEM(sorted, member) {
+    EACH_OF(sorted, l.shown.members_nr, member) {
         if (format != FORMAT_TOPOLOGY || member_is_leader(member))
             row_append(&l, member, 0);
     }
     branch_append(&l, NULL, 1);
-    EACH_ITEM(sorted, member) { /* those that name each other as upstream */
-        if (!member_flag(done, member_text(member, "name")))
+    EACH_OF(sorted, l.shown.members_nr, member) { /* those that name each other as upstream */
+        if (!member_flag(done, member->name))
             row_append(&l, member, 1);
     }
     return l.rows;
@@ -283,13 +281,7 @@ static size_t columns_drop(struct column *columns, size_t n, size_t first, json_
 
 static bool sites_vary(const struct cluster *c)
 {
-    const char *first = member_text(json_array_get(cluster_members(c), 0), "site");
-
-    EACH_ITEM(cluster_members(c), member) {
-        if (strcmp(member_text(member, "site"), first) != 0)
-            return true;
-    }
-    return false;
+    return ANY_OF(c->api.members, c->api.members_nr, m, !same_text(m->site, c->api.members[0].site));
 }
 
 /* Moves the last of n columns to the place `to`. */
@@ -309,48 +301,48 @@ static void column_move_last(struct column *columns, size_t n, size_t to, json_t
  * latter. */
 static void trust_print(const struct cluster *c, bool pretty, FILE *out)
 {
-    const json_t *voters = json_object_get(c->document, "voters");
+    json_int_t age_ms = c->api.age_ms.value;
     const char *from = strstr(c->base, "://");
 
     from = from != NULL ? from + 3 : c->base;
-    if (pretty && json_array_size(voters) > 0) {
+    if (pretty && c->api.voters_nr > 0) {
         fputs("voters:", out);
-        EACH_ITEM_AT(voters, i, voter)
-            fprintf(out, "%s %s", i > 0 ? "," : "", json_string_value(voter));
+        for (size_t i = 0; i < c->api.voters_nr; i++)
+            fprintf(out, "%s %s", i > 0 ? "," : "", c->api.voters[i]);
         fputs("\n", out);
     }
     if (!c->quorum)
         fprintf(out, "no quorum: %s of %s reaches no majority of the voters; this is what it knew last\n", from, c->name);
-    if (c->age_ms > AGE_SHOWN_MS)
+    if (age_ms > AGE_SHOWN_MS)
         fprintf(out, "age: %" JSON_INTEGER_FORMAT ".%" JSON_INTEGER_FORMAT " s, according to %s\n",
-                (json_int_t)(c->age_ms / 1000), (json_int_t)(c->age_ms % 1000 / 100), from);
+                age_ms / 1000, age_ms % 1000 / 100, from);
 }
 
 void refusals_print(const struct cluster *c, FILE *out)
 {
-    const json_t *caller = json_object_get(c->document, "refused_caller");
+    const struct api_refused_caller *caller = &c->api.refused_caller;
 
-    EACH_ITEM(cluster_members(c), member) {
-        if (member_text(member, "refused")[0] != '\0')
-            fprintf(out, " No connection to %s: %s\n", member_text(member, "name"), member_text(member, "refused"));
+    EACH_OF(c->api.members, c->api.members_nr, member) {
+        if (member->refused[0] != '\0')
+            fprintf(out, " No connection to %s: %s\n", member->name, member->refused);
     }
-    if (member_text(c->document, "waiting")[0] != '\0')
-        fprintf(out, " %s takes no part in a cluster: %s\n", c->base, member_text(c->document, "waiting"));
-    if (caller != NULL)
-        fprintf(out, " %s at %s contacts the cluster, and is refused: %s\n", member_text(caller, "name"),
-                member_text(caller, "address"), member_text(caller, "refused"));
+    if (c->api.waiting[0] != '\0')
+        fprintf(out, " %s takes no part in a cluster: %s\n", c->base, c->api.waiting);
+    if (caller->present)
+        fprintf(out, " %s at %s contacts the cluster, and is refused: %s\n", caller->name,
+                caller->address, caller->refused);
 }
 
-void sites_print(const json_t *document, FILE *out)
+void sites_print(const struct api_site *sites, size_t sites_nr, FILE *out)
 {
-    EACH_ITEM(json_object_get(document, "sites"), site) {
-        fprintf(out, " Site %s", member_text(site, "name"));
-        if (json_given(site, "role") != NULL)
-            fprintf(out, " (%s)", member_text(site, "role"));
-        fputs(member_flag(site, "reachable") ? "" : ", unreachable", out);
-        if (json_given(site, "lag_seconds") != NULL)
-            fprintf(out, ", %u s behind", (unsigned)member_count(site, "lag_seconds"));
-        fprintf(out, "%s%s\n", json_given(site, "if_lost") != NULL ? ": if lost, " : "", member_text(site, "if_lost"));
+    EACH_OF(sites, sites_nr, site) {
+        fprintf(out, " Site %s", site->name);
+        if (site->role[0] != '\0')
+            fprintf(out, " (%s)", site->role);
+        fputs(site->reachable ? "" : ", unreachable", out);
+        if (site->lag_seconds.known)
+            fprintf(out, ", %u s behind", (unsigned)site->lag_seconds.value);
+        fprintf(out, "%s%s\n", site->if_lost[0] != '\0' ? ": if lost, " : "", site->if_lost);
     }
 }
 
@@ -370,50 +362,52 @@ static uint32_t configured_ttl_ms(const struct cluster *c)
     return ttl_ms;
 }
 
+static void trouble_print(const struct api_member *member, const char *kind, const char *detail, FILE *out)
+{
+    if (detail[0] != '\0')
+        fprintf(out, " %s %s %s\n", member->name, kind, detail);
+}
+
 static void footer_print(const struct cluster *c, FILE *out)
 {
-    static const char *const troubles[][2] = {{"cannot_serve", "cannot serve the data correctly:"},
-                                              {"damaged_pages", "has damaged pages:"},
-                                              {"config_fallback", "runs with the last working configuration:"},
-                                              {"config_refused", "refuses"}};
-    const json_t *scheduled = json_object_get(c->document, "scheduled_switchover");
-    const json_t *replacing = json_object_get(c->document, "replacing");
-    const json_t *procedure = json_object_get(c->document, "procedure");
-    const json_t *restore = json_object_get(c->document, "restore");
+    const struct api_scheduled_switchover *scheduled = &c->api.scheduled_switchover;
+    const struct api_replacing *replacing = &c->api.replacing;
+    const struct api_procedure *procedure = &c->api.procedure;
+    const struct api_procedure *restore = &c->api.restore;
     const json_t *lock = json_object_get(c->state, "lock");
     json_int_t lock_ttl_ms = json_integer_value(json_object_get(lock, "ttl_ms"));
     uint32_t ttl_ms = configured_ttl_ms(c);
 
-    EACH_ITEM(cluster_members(c), member) {
-        if (member_text(member, "reason")[0] != '\0' &&
-            json_object_get(member, "task_percent") == NULL) /* that says it all */
-            fprintf(out, " %s: %s\n", member_text(member, "name"), member_text(member, "reason"));
-        if (json_is_true(json_object_get(member, "disk_full")))
-            fprintf(out, " %s: its data or WAL disk is full\n", member_text(member, "name"));
-        for (size_t k = 0; k < sizeof(troubles) / sizeof(troubles[0]); k++) {
-            if (member_text(member, troubles[k][0])[0] != '\0')
-                fprintf(out, " %s %s %s\n", member_text(member, "name"), troubles[k][1], member_text(member, troubles[k][0]));
-        }
+    EACH_OF(c->api.members, c->api.members_nr, member) {
+        if (member->reason[0] != '\0' &&
+            !member->task_percent.known) /* that says it all */
+            fprintf(out, " %s: %s\n", member->name, member->reason);
+        if (member->disk_full)
+            fprintf(out, " %s: its data or WAL disk is full\n", member->name);
+        trouble_print(member, "cannot serve the data correctly:", member->cannot_serve, out);
+        trouble_print(member, "has damaged pages:", member->damaged_pages, out);
+        trouble_print(member, "runs with the last working configuration:", member->config_fallback, out);
+        trouble_print(member, "refuses", member->config_refused, out);
     }
-    sites_print(c->document, out);
+    sites_print(c->api.sites, c->api.sites_nr, out);
     refusals_print(c, out);
-    if (member_text(c->document, "membership")[0] != '\0')
-        fprintf(out, " Membership: %s\n", member_text(c->document, "membership"));
-    else if (json_is_object(replacing)) /* nobody leads the Raft group at the moment */
-        fprintf(out, " Membership: %s replaces %s\n", member_text(replacing, "new"), member_text(replacing, "old"));
-    if (json_is_object(procedure))
-        fprintf(out, " In progress: %s; see `pgquorum procedure attach`\n", member_text(procedure, "kind"));
-    if (json_is_object(restore))
+    if (c->api.membership[0] != '\0')
+        fprintf(out, " Membership: %s\n", c->api.membership);
+    else if (replacing->present) /* nobody leads the Raft group at the moment */
+        fprintf(out, " Membership: %s replaces %s\n", replacing->new, replacing->old);
+    if (procedure->present)
+        fprintf(out, " In progress: %s; see `pgquorum procedure attach`\n", procedure->kind);
+    if (restore->present)
         fprintf(out, " Unfinished restore: %s; see `pgquorum restore status`\n",
-                strcmp(member_text(restore, "step"), "trial") == 0 ? "it has switched" : "a copy is ready");
+                strcmp(restore->step, "trial") == 0 ? "it has switched" : "a copy is ready");
     if (cluster_paused(c))
         fprintf(out, " Maintenance mode: on\n");
-    if (scheduled != NULL) {
-        fprintf(out, " Switchover scheduled at: %s\n", member_text(scheduled, "at"));
-        if (member_text(scheduled, "from")[0] != '\0')
-            fprintf(out, "%24s: %s\n", "from", member_text(scheduled, "from"));
-        if (member_text(scheduled, "to")[0] != '\0')
-            fprintf(out, "%24s: %s\n", "to", member_text(scheduled, "to"));
+    if (scheduled->present) {
+        fprintf(out, " Switchover scheduled at: %s\n", scheduled->at);
+        if (scheduled->from[0] != '\0')
+            fprintf(out, "%24s: %s\n", "from", scheduled->from);
+        if (scheduled->to[0] != '\0')
+            fprintf(out, "%24s: %s\n", "to", scheduled->to);
     }
     if (cluster_leader(c) != NULL && lock_ttl_ms > ttl_ms)
         fprintf(out, " ttl %.7g, %.7g until the longer leases have expired and all members are upgraded\n",

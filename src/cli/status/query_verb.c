@@ -35,10 +35,10 @@ static char *sql_read(const struct cli *cli, const char *path)
     return text;
 }
 
-static PGconn *member_connect(const struct query *q, const json_t *member)
+static PGconn *member_connect(const struct query *q, const struct api_member *member)
 {
     const char *const *login =
-        SQL_WORDS("host", member_text(member, "host"), "port", NUMBER_TEXT(member_count(member, "port")),
+        SQL_WORDS("host", member->host, "port", NUMBER_TEXT(member->port),
                   "dbname", cli_text(q->cli, "dbname"), "user", cli_text(q->cli, "username"), "password", q->password,
                   "connect_timeout", "5", "fallback_application_name", "Patroni ctl");
     PGconn *conn = sql_connect_unpinned(login, false);
@@ -73,7 +73,7 @@ static PGconn *query_connect(const struct query *q)
 
     if (cluster_find(q->cli, q->cli->args.texts_nr > 0 ? q->cli->args.texts[0] : NULL, &c) != 0)
         return NULL;
-    EACH_ITEM(cluster_members(&c), member) {
+    EACH_OF(c.api.members, c.api.members_nr, member) {
         PGconn *conn = member_is_asked_for(q->cli, member, q->role) ? member_connect(q, member) : NULL;
 
         if (PQstatus(conn) == CONNECTION_OK && recovery_fits(q, conn))

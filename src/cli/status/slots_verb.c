@@ -95,7 +95,7 @@ static void say_consumers_ahead(const struct cli *cli, const json_t *answer, con
 /* The leader's position of the slot, "" unknown. */
 static const char *served_position(const struct cluster *c, const json_t *slot)
 {
-    const json_t *on = json_object_get(json_object_get(slot, "members"), member_text(cluster_leader(c), "name"));
+    const json_t *on = json_object_get(json_object_get(slot, "members"), member_name(cluster_leader(c)));
 
     return json_object_get(on, "confirmed_lsn") != NULL ? member_text(on, "confirmed_lsn") : member_text(on, "restart_lsn");
 }
@@ -312,7 +312,7 @@ static void missing_declaration(const json_t *answer, const char *only, char ret
 
 /* Waits until the leader's agent has had another answer from its server. A leader that cannot be asked is left to the
  * other members' verdict. */
-static bool await_inspection(const struct cli *cli, const json_t *leader, uint64_t limit_ms)
+static bool await_inspection(const struct cli *cli, const struct api_member *leader, uint64_t limit_ms)
 {
     struct wait wait =
         wait_begin(cli, "the leader to inspect its slots", MAX(limit_ms, INSPECTION_MS), INSPECTION_POLL_MS);
@@ -330,14 +330,14 @@ static int wait_ready(const struct cli *cli, const struct cluster *c)
 {
     const char *only = cli->args.texts_nr > 1 ? cli->args.texts[1] : NULL, *text = cli_text(cli, "timeout");
     unsigned long seconds = text != NULL ? strtoul(text, NULL, 10) : WAIT_S;
-    const json_t *leader = cluster_leader(c);
+    const struct api_member *leader = cluster_leader(c);
     char words[REASON_LEN];
     struct wait wait;
 
     /* A consumer may have created its slot a moment ago, and the first answer may be that of an earlier query. */
     for (unsigned answers = 0; leader != NULL && answers < 2; answers++) {
         if (!await_inspection(cli, leader, 1000 * seconds))
-            return cli_error(cli, "%s has not inspected its slots; see `pgquorum doctor`", member_text(leader, "name"));
+            return cli_error(cli, "%s has not inspected its slots; see `pgquorum doctor`", member_name(leader));
     }
     wait = wait_begin(cli, "the slots", 1000 * seconds, WAIT_MS);
     do {

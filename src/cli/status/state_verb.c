@@ -49,9 +49,9 @@ static void version_failed(const struct cli *cli, const char *name, const char *
     json_array_append_new(result_list(cli, "members"), json_pack("{s:s, s:n, s:n}", "name", name, "version", "postgresql"));
 }
 
-static void version_print(const struct cli *cli, const json_t *member)
+static void version_print(const struct cli *cli, const struct api_member *member)
 {
-    const char *name = member_text(member, "name");
+    const char *name = member->name;
     call_auto call = {0};
     char base[URL_LEN], postgres[48] = "", why[NAME_LEN];
     json_auto_t *status = NULL;
@@ -101,7 +101,7 @@ int version_verb(struct cli *cli)
     if (rv != 0)
         return rv;
     cli_say(cli, "%s", "");
-    EACH_ITEM(cluster_members(&c), member) {
+    EACH_OF(c.api.members, c.api.members_nr, member) {
         if (member_given(cli, member, cli->args.texts_nr))
             version_print(cli, member);
     }

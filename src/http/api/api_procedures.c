@@ -7,6 +7,7 @@
 #include "http/internal.h"
 #include "pgquorum/agent/agent.h"
 #include "pgquorum/agent/procedures/procedure.h"
+#include "pgquorum/api/procedure.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/json.h"
@@ -18,58 +19,70 @@
 #include <string.h>
 
 /* A suspended procedure is shown as running, because clients take a parked one to wait for the operator. */
-static json_t *procedure_json(struct http *h, const struct state_procedure *p)
+static struct api_procedure describe(struct http *h, struct json_pool *pool, const struct state_procedure *p)
 {
-    static const char *const states[] = {"running", "parked", "succeeded", "failed", "canceled"};
+    static const enum api_procedure_state states[] = {
+        [PROCEDURE_RUNNING] = API_PROCEDURE_RUNNING,     [PROCEDURE_PARKED] = API_PROCEDURE_PARKED,
+        [PROCEDURE_SUCCEEDED] = API_PROCEDURE_SUCCEEDED, [PROCEDURE_FAILED] = API_PROCEDURE_FAILED,
+        [PROCEDURE_CANCELED] = API_PROCEDURE_CANCELED,
+    };
     const struct member_status *status = NULL;
     bool suspended = p == procedure_suspended(&agent_state(h->agent)->procedures);
-    json_t *row =
-        json_pack("{s:I, s:s}", "id", (json_int_t)p->id, "state", states[suspended ? PROCEDURE_RUNNING : p->state]);
-    json_auto_t *data = json_from_text(p->data);
+    bool shows_data = strcmp(p->kind, PROCEDURE_RESTORE) == 0 || strcmp(p->kind, PROCEDURE_UPGRADE) == 0;
+    json_t *data = json_pool_keep(pool, json_from_text(p->data));
+    struct api_procedure row = {
+        .present = true,
+        .id = p->id,
+        .state = states[suspended ? PROCEDURE_RUNNING : p->state],
+        .kind = p->kind,
+        .arguments = json_pool_keep(pool, json_from_text(p->arguments)),
+        .data = shows_data ? data : NULL,
+        .author = p->author,
+        .changed = json_pool_text(pool, json_time(p->changed_us - p->changed_us % 1000000, 'T')),
+        .step = p->step,
+        .member = p->member,
+        .request = p->request,
+        .suspended = suspended,
+        .gives_way = suspended || procedure_may_suspend(p),
+        .result = json_object_get(data, "result"),
+    };
 
+    if (suspended)
+        row.waiting = "the cluster: a backup goes first";
+    else if (p->state == PROCEDURE_RUNNING)
+        row.waiting = agent_procedure_wait(h->agent);
     EACH_AGENT_MEMBER(h->agent, m)
         status = strcmp(m->name, p->member) == 0 ? m->status : status;
-    json_add_text(row, "kind", p->kind);
-    json_add(row, "arguments", json_from_text(p->arguments));
-    if (strcmp(p->kind, PROCEDURE_RESTORE) == 0 || strcmp(p->kind, PROCEDURE_UPGRADE) == 0)
-        json_add(row, "data", json_from_text(p->data));
-    json_add_text(row, "author", p->author);
-    json_add(row, "changed", json_time(p->changed_us - p->changed_us % 1000000, 'T'));
-    json_add_text(row, "step", p->step);
-    json_add_text(row, "member", p->member);
-    json_add_text(row, "request", p->request);
-    json_add_text(row, "waiting", p->state == PROCEDURE_RUNNING ? agent_procedure_wait(h->agent) : NULL);
-    json_add_text(row, "waiting", suspended ? "the cluster: a backup goes first" : NULL);
-    json_add_true(row, "suspended", suspended);
-    json_add_true(row, "gives_way", suspended || procedure_may_suspend(p));
-    json_object_set(row, "result", json_object_get(data, "result"));
-    json_add(row, "log", procedure_log(p, status));
+    row.log = json_pool_texts(pool, json_pool_keep(pool, procedure_log(p, status)), &row.log_nr);
     return row;
 }
 
-json_t *procedure_document(struct http *h)
+struct api_procedure procedure_document(struct http *h, struct json_pool *pool)
 {
     const struct state_procedure *p = state_running_procedure(&agent_state(h->agent)->procedures);
 
-    return p != NULL ? procedure_json(h, p) : NULL;
+    return p != NULL ? describe(h, pool, p) : (struct api_procedure){0};
 }
 
-json_t *restore_document(struct http *h)
+struct api_procedure restore_document(struct http *h, struct json_pool *pool)
 {
     const struct state_procedure *p = procedure_newest(&agent_state(h->agent)->procedures, PROCEDURE_RESTORE, false);
 
-    return p != NULL && p->state == PROCEDURE_PARKED ? procedure_json(h, p) : NULL;
+    return p != NULL && p->state == PROCEDURE_PARKED ? describe(h, pool, p) : (struct api_procedure){0};
 }
 
 void api_procedures(struct http_request *r)
 {
     const struct state_procedures *all = &agent_state(r->http->agent)->procedures;
     bool current = agent_quorum(r->http->agent) && dcs_caught_up(agent_dcs(r->http->agent));
-    json_t *rows = json_array();
+    document_auto struct api_procedures answer = {.present = true, .quorum = current};
+    struct api_procedure rows[LENGTH_OF(all->list)];
 
     for (unsigned i = 0; i < all->nr; i++)
-        json_array_append_new(rows, procedure_json(r->http, &all->list[i]));
-    reply_json(r, 200, NULL, json_pack("{s:o, s:b}", "procedures", rows, "quorum", current));
+        rows[i] = describe(r->http, &answer.pool, &all->list[i]);
+    answer.procedures = rows;
+    answer.procedures_nr = all->nr;
+    reply_json(r, 200, NULL, api_procedures_json(&answer));
 }
 
 /* ---- changes ---- */

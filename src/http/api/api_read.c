@@ -94,19 +94,22 @@ static void age_members(struct http *h, json_t *object)
 
 /* ---- /cluster ---- */
 
-static void member_lsn(json_t *row, const char *name, const char *lag_name, uint64_t lsn, uint64_t leader_lsn,
-                       uint64_t fork_lsn)
+static const char *member_lsn(struct json_pool *pool, uint64_t lsn)
 {
-    json_int_t lag = (json_int_t)candidate_lag(leader_lsn, lsn, fork_lsn);
+    return lsn != 0 ? json_pool_text(pool, json_lsn(lsn)) : "unknown";
+}
 
-    json_add(row, name, lsn != 0 ? json_lsn(lsn) : json_string("unknown"));
-    json_add(row, lag_name, lsn != 0 ? json_integer(lag) : json_string("unknown"));
+static struct json_number member_lag(uint64_t lsn, uint64_t leader_lsn, uint64_t fork_lsn)
+{
+    if (lsn == 0)
+        return (struct json_number){.said_unknown = true};
+    return json_known((int64_t)candidate_lag(leader_lsn, lsn, fork_lsn));
 }
 
 /* What a member that is not heard said last is no news: it must not look as if it had everything. */
 static bool positions_known(const struct agent_member *m)
 {
-    return m->status != NULL && strcmp(m->state, "unreachable") != 0 && document_has_positions(m->status) &&
+    return m->status != NULL && m->state != API_UNREACHABLE && document_has_positions(m->status) &&
            (m->status->obstacles & OBSTACLE_BIT(OBSTACLE_STALE_POSITION)) == 0;
 }
 
@@ -118,109 +121,115 @@ json_t *member_replay_lag(const struct http *h, const struct agent_member *m)
                                                   candidate_fork_lsn(agent_state(h->agent), m->status->timeline)));
 }
 
-static void member_positions(json_t *row, const struct state *state, const struct agent_member *m, uint64_t leader_lsn)
+static void member_positions(struct json_pool *pool, struct api_member *row, const struct state *state,
+                             const struct agent_member *m, uint64_t leader_lsn)
 {
     bool known = positions_known(m);
-    const struct member_status *s = known ? m->status : NULL;
+    const struct member_status *s = m->status;
     uint64_t fork_lsn = known ? candidate_fork_lsn(state, s->timeline) : 0;
+    uint64_t received = known ? s->received_lsn : 0, replayed = known ? s->replayed_lsn : 0;
+    uint64_t lsn = known ? member_status_lsn(s) : 0;
 
-    member_lsn(row, "receive_lsn", "receive_lag", s != NULL ? s->received_lsn : 0, leader_lsn, fork_lsn);
-    member_lsn(row, "replay_lsn", "replay_lag", s != NULL ? s->replayed_lsn : 0, leader_lsn, fork_lsn);
-    member_lsn(row, "lsn", "lag", s != NULL ? member_status_lsn(s) : 0, leader_lsn, fork_lsn);
+    row->receive_lsn = member_lsn(pool, received);
+    row->receive_lag = member_lag(received, leader_lsn, fork_lsn);
+    row->replay_lsn = member_lsn(pool, replayed);
+    row->replay_lag = member_lag(replayed, leader_lsn, fork_lsn);
+    row->lsn = member_lsn(pool, lsn);
+    row->lag = member_lag(lsn, leader_lsn, fork_lsn);
 }
 
 /* What a member is busy with, and why one that does not run, or does not stream, does not. */
-static void member_doing(json_t *row, const struct agent_member *m)
+static void member_doing(struct json_pool *pool, struct api_member *row, const struct agent_member *m)
 {
     const struct member_status *s = m->status;
 
-    archive_document(row, &s->archive); /* the backlog of a lost member is a gap in the archive */
-    json_add_true(row, "holds_received_wal", s->holds_received_wal);
-    if (strcmp(m->state, "unreachable") == 0)
+    row->archive = archive_document(&s->archive); /* the backlog of a lost member is a gap in the archive */
+    row->holds_received_wal = s->holds_received_wal;
+    if (m->state == API_UNREACHABLE)
         return; /* what it said last is no news */
-    pgbouncer_document(row, s);
-    if (m->refusal != NULL || strcmp(m->role, "witness") == 0)
+    row->pgbouncer = pgbouncer_document(pool, s, &row->pgbouncer_nr);
+    if (m->refusal != NULL || m->role == API_WITNESS)
         return;
-    document_task(row, s);
-    document_query_error(row, s);
-    json_add(row, "subscriptions_at_risk", json_from_text(s->subscriptions));
-    json_add_text(row, "local_commits", s->local_commits);
-    json_add_text(row, "cannot_serve", s->cannot_serve);
-    json_add_text(row, "damaged_pages", s->damage.state != DAMAGE_NONE ? s->damage.what : NULL);
-    json_add_true(row, "replay_held", s->replay_paused || s->replay_delayed);
-    json_add_text(row, "config_refused", s->config_refused);
-    json_add_text(row, "config_fallback", s->config_fallback);
-    json_add_true(row, "disk_full", (s->obstacles & OBSTACLE_BIT(OBSTACLE_DISK_FULL)) != 0);
-    json_add(row, "vip", vip_document(&s->vip));
+    row->task = s->task;
+    if (document_task_is_measured(s)) {
+        row->task_percent = json_known(s->task_percent);
+        row->task_bytes = json_known((int64_t)s->task_bytes);
+        row->task_total_bytes = json_known((int64_t)s->task_total_bytes);
+    }
+    row->query_error = s->query_error;
+    row->query_age_ms = s->query_age_ms;
+    row->subscriptions_at_risk = json_pool_keep(pool, json_from_text(s->subscriptions));
+    row->local_commits = s->local_commits;
+    row->cannot_serve = s->cannot_serve;
+    row->damaged_pages = s->damage.state != DAMAGE_NONE ? s->damage.what : NULL;
+    row->replay_held = s->replay_paused || s->replay_delayed;
+    row->config_refused = s->config_refused;
+    row->config_fallback = s->config_fallback;
+    row->disk_full = (s->obstacles & OBSTACLE_BIT(OBSTACLE_DISK_FULL)) != 0;
+    row->vip = vip_document(&s->vip);
     if (s->state != PG_RUNNING || s->query_error[0] != 0 ||
         (s->role == ROLE_REPLICA && !s->streaming && !s->in_archive_recovery)) {
-        json_add_text(row, "reason", s->reason);
-        json_add_text(row, "reason_code", s->reason_code);
+        row->reason = s->reason;
+        row->reason_code = s->reason_code;
     }
 }
 
-static json_t *member_row(const struct state *state, const struct agent_member *m, uint64_t leader_lsn)
+static struct api_member member_row(struct json_pool *pool, const struct state *state, const struct agent_member *m,
+                                    uint64_t leader_lsn)
 {
     const struct member_status *s = m->status;
-    json_auto_t *tags = m->record != NULL ? json_from_text(m->record->tags) : NULL;
-    json_t *row = json_object();
+    json_t *tags = m->record != NULL ? json_pool_keep(pool, json_from_text(m->record->tags)) : NULL;
+    struct api_member row = {.present = true,
+                             .name = m->name,
+                             .role = m->role,
+                             .state = m->state,
+                             .api_url = m->record != NULL ? m->record->api_url : "",
+                             .host = m->host,
+                             .port = m->host[0] != 0 ? (uint64_t)m->port : 0,
+                             .site = m->record != NULL ? m->record->site : "",
+                             .refused = m->refusal,
+                             .pgquorum = member_facts_document(pool, m)};
 
-    json_add(row, "name", json_string(m->name));
-    json_add(row, "role", json_string(m->role));
-    json_add(row, "state", json_string(m->state));
-    json_add(row, "api_url", json_string(m->record != NULL ? m->record->api_url : ""));
-    if (m->host[0] != 0) {
-        json_add(row, "host", json_string(m->host));
-        json_add(row, "port", json_integer(m->port));
-    }
-    if (s != NULL && s->timeline != 0)
-        json_add(row, "timeline", json_integer(s->timeline));
-    if (s != NULL && s->pending_restart) {
-        json_add(row, "pending_restart", json_true());
-        json_add(row, "pending_restart_reason", json_from_text(s->pending_restart_reason));
-    }
-    if (s != NULL)
-        json_add(row, "scheduled_restart", json_from_text(s->scheduled_restart));
-    json_add_text(row, "site", m->record != NULL ? m->record->site : "");
     json_object_del(tags, SITE_TAG);
     if (json_object_size(tags) > 0)
-        json_object_set(row, "tags", tags);
+        row.tags = api_tags_of(pool, tags);
     if (!m->leader)
-        member_positions(row, state, m, leader_lsn);
-    json_add_text(row, "refused", m->refusal);
-    if (s != NULL)
-        member_doing(row, m);
-    json_add(row, "pgquorum", member_facts_document(m));
+        member_positions(pool, &row, state, m, leader_lsn);
+    if (s == NULL)
+        return row;
+    row.timeline = s->timeline;
+    row.pending_restart = s->pending_restart;
+    if (s->pending_restart)
+        row.pending_restart_reason = json_pool_keep(pool, json_from_text(s->pending_restart_reason));
+    row.scheduled_restart = api_scheduled_restart_of(pool, json_pool_keep(pool, json_from_text(s->scheduled_restart)));
+    member_doing(pool, &row, m);
     return row;
 }
 
-static json_t *scheduled_switchover(const struct state_request *request)
+static struct api_scheduled_switchover scheduled_switchover(struct json_pool *pool, const struct state_request *request)
 {
-    json_t *scheduled;
+    struct api_scheduled_switchover scheduled = {.from = request->leader, .to = request->candidate};
 
     if (request->id == 0 || request->scheduled_at_us == 0)
-        return NULL;
-    scheduled = json_object();
-    json_add(scheduled, "at", json_time(request->scheduled_at_us, 'T'));
-    json_add_text(scheduled, "from", request->leader);
+        return scheduled;
+    scheduled.present = true;
+    scheduled.at = json_pool_text(pool, json_time(request->scheduled_at_us, 'T'));
     if (request_site(request)[0] != 0)
-        json_add(scheduled, "to", json_sprintf("site %s", request_site(request)));
-    else
-        json_add_text(scheduled, "to", request->candidate);
+        scheduled.to = json_pool_text(pool, json_sprintf("site %s", request_site(request)));
     return scheduled;
 }
 
 /* What the members' rows cannot show: why this node, or another one that calls it, is outside the cluster. */
-static void cluster_refusals(struct http *h, json_t *cluster)
+static void cluster_refusals(struct http *h, struct api_cluster *cluster)
 {
     const struct peer_info *stranger = dcs_stranger(agent_dcs(h->agent));
     char waiting[REASON_LEN];
 
     dcs_waiting(agent_dcs(h->agent), waiting, sizeof waiting);
-    json_add_text(cluster, "waiting", waiting);
+    cluster->waiting = json_pool_text(&cluster->pool, json_string(waiting));
     if (stranger != NULL)
-        json_add(cluster, "refused_caller", json_pack("{s:s, s:s, s:s}", "name", stranger->name, "address",
-                                                      stranger->address, "refused", stranger->refusal));
+        cluster->refused_caller = (struct api_refused_caller){
+            .present = true, .name = stranger->name, .address = stranger->address, .refused = stranger->refusal};
 }
 
 /* It holds the lock, and its PostgreSQL is still in recovery. */
@@ -246,39 +255,42 @@ json_t *cluster_document(const struct http_request *r)
     unsigned n = agent_members(h->agent, members, MEMBERS_MAX);
     uint64_t leader_lsn = agent_leader_lsn(h->agent);
     struct votes votes = dcs_votes(agent_dcs(h->agent));
-    json_t *cluster = json_object(), *rows = json_array();
+    document_auto struct api_cluster c = {.present = true, .members_nr = n};
+    struct api_member *rows = json_pool_array(&c.pool, n, sizeof(*rows));
     bool has_sites = h->config->site != NULL;
     struct forecast *forecast;
 
     assert(n <= MEMBERS_MAX);
+    if (rows == NULL)
+        return NULL;
     for (const struct agent_member *m = members; m < members + n; m++) {
-        json_t *row = member_row(agent_state(h->agent), m, leader_lsn);
+        struct api_member *row = &rows[m - members];
 
+        *row = member_row(&c.pool, agent_state(h->agent), m, leader_lsn);
         if (is_being_promoted(h, m) && knows_promoted(r))
-            json_add(row, "role", json_string(pg_role_text(ROLE_PROMOTED)));
-        json_add_true(row, "vote_withheld", m->record != NULL && votes_withheld(&votes, m->record->node_id));
-        has_sites = has_sites || json_object_get(row, "site") != NULL;
-        json_array_append_new(rows, row);
+            row->role = API_PROMOTED;
+        row->vote_withheld = m->record != NULL && votes_withheld(&votes, m->record->node_id);
+        has_sites = has_sites || row->site[0] != 0;
     }
-    json_add_text(cluster, "membership", agent_membership(h->agent));
-    json_add(cluster, "members", rows);
+    c.membership = agent_membership(h->agent);
+    c.members = rows;
     forecast = has_sites ? forecast_new(h->agent) : NULL;
-    json_add(cluster, "sites", sites_json(forecast));
+    c.sites = sites_document(&c.pool, forecast, &c.sites_nr);
     free(forecast);
-    cluster_refusals(h, cluster);
-    json_add(cluster, "scope", json_string(h->config->scope));
-    document_cluster_identity(h, cluster);
-    json_add(cluster, "voters", members_voters(h));
-    json_add_true(cluster, "votes_moving", dcs_votes_moving(agent_dcs(h->agent)));
-    json_add(cluster, "replacing", state_json(agent_state(h->agent), "replace"));
-    json_add(cluster, "procedure", procedure_document(h));
-    json_add(cluster, "backups", backups_document(h));
-    json_add(cluster, "restore", restore_document(h));
-    json_add_true(cluster, "pause", agent_dynconf(h->agent)->pause);
-    json_add(cluster, "scheduled_switchover",
-             scheduled_switchover(&agent_state(h->agent)->request));
-    age_members(h, cluster);
-    return cluster;
+    cluster_refusals(h, &c);
+    c.scope = h->config->scope;
+    c.cluster_identity = document_cluster_identity(h, &c.pool);
+    c.voters = json_pool_texts(&c.pool, json_pool_keep(&c.pool, members_voters(h)), &c.voters_nr);
+    c.votes_moving = dcs_votes_moving(agent_dcs(h->agent));
+    c.replacing = api_replacing_of(&c.pool, json_pool_keep(&c.pool, state_json(agent_state(h->agent), "replace")));
+    c.procedure = procedure_document(h, &c.pool);
+    c.backups = backups_document(h, &c.pool);
+    c.restore = restore_document(h, &c.pool);
+    c.pause = agent_dynconf(h->agent)->pause;
+    c.scheduled_switchover = scheduled_switchover(&c.pool, &agent_state(h->agent)->request);
+    c.quorum = (struct json_maybe){.known = true, .value = agent_quorum(h->agent)};
+    c.age_ms = json_known((int64_t)agent_age_ms(h->agent));
+    return api_cluster_json(&c);
 }
 
 void api_cluster(struct http_request *r)

@@ -7,20 +7,22 @@
 #include "pgquorum/agent/policy/reserve.h"
 #include "pgquorum/base/json.h"
 
-json_t *reserve_document(const struct reserve_status *reserve)
+struct api_reserve reserve_document(const struct reserve_status *reserve)
 {
-    json_t *document =
-        json_pack("{s:s, s:I, s:I, s:b}", "state", reserve_phase_name(reserve->phase), "held_bytes",
-                  (json_int_t)reserve->held, "wanted_bytes", (json_int_t)reserve->wanted, "fits", reserve->fits);
-
-    json_add_true(document, "unguarded", reserve->unguarded);
-    json_add_text(document, "error", reserve->error);
-    return document;
+    return (struct api_reserve){.present = true,
+                                .state = reserve_phase_name(reserve->phase),
+                                .held_bytes = reserve->held,
+                                .wanted_bytes = reserve->wanted,
+                                .fits = reserve->fits,
+                                .unguarded = reserve->unguarded,
+                                .error = reserve->error};
 }
 
 void api_reserve(struct http_request *r)
 {
-    reply_json(r, 200, NULL, reserve_document(&agent_self(r->http->agent)->reserve));
+    struct api_reserve reserve = reserve_document(&agent_self(r->http->agent)->reserve);
+
+    reply_json(r, 200, NULL, api_reserve_json(&reserve));
 }
 
 void api_change_reserve(struct http_request *r)

@@ -82,19 +82,22 @@ static bool state_is_known(const struct judgement *j, const struct agent_member 
 {
     const struct finding *lost = alarms_contact_lost(j, m->name);
 
-    return !same_text(m->state, "unreachable") || (lost != NULL && !lost->in_grace);
+    return m->state != API_UNREACHABLE || (lost != NULL && !lost->in_grace);
 }
 
 static void note_state(struct http *h, struct seen_member *seen, const struct agent_member *m)
 {
-    bool lost = same_text(m->state, "unreachable");
+    bool lost = m->state == API_UNREACHABLE;
     uint64_t ago_ms = lost && m->status != NULL ? MIN(m->age_ms, http_now(h)) : 0;
 
     if (!lost)
         seen->lost_ms = 0;
-    if (seen->state[0] == '\0' || same_text(seen->state, m->state))
+    if (seen->state == API_OTHER_STATE || seen->state == m->state)
         return;
-    add_event(h, json_pack("{s:s, s:s, s:s}", "member", m->name, "from", seen->state, "to", m->state), ago_ms);
+    add_event(h,
+              json_pack("{s:s, s:s, s:s}", "member", m->name, "from", api_state_text(seen->state), "to",
+                        api_state_text(m->state)),
+              ago_ms);
     if (lost)
         seen->lost_ms = http_now(h) - ago_ms;
 }
@@ -140,7 +143,7 @@ static void note_members(struct http *h, const struct agent_member *members, uns
             continue;
         note_state(h, seen, m);
         note_server(h, seen, m, differ);
-        memcpy(seen->state, m->state, sizeof(seen->state));
+        seen->state = m->state;
         seen->known_ms = http_now(h);
     }
     memcpy(a->members, next, sizeof(next));

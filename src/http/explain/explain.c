@@ -288,8 +288,8 @@ static json_t *explain_row(const struct forecast *f, const struct forecast_membe
     json_t *row = json_object();
 
     json_add_text(row, "name", m->shown.name);
-    json_add_text(row, "role", m->shown.role);
-    json_add_text(row, "state", m->shown.state);
+    json_add_text(row, "role", api_role_text(m->shown.role));
+    json_add_text(row, "state", api_state_text(m->shown.state));
     json_add_text(row, "site", m->candidate.site);
     if (m != forecast_holder(f)) {
         json_add(row, "may_take_over", json_boolean(obstacle == OBSTACLE_NONE));
@@ -306,7 +306,8 @@ static json_t *explain_row(const struct forecast *f, const struct forecast_membe
         return row; /* it is lost already */
     json_add_text(row, "reason", m->shown.status->reason);
     json_add_text(row, "reason_code", m->shown.status->reason_code);
-    document_query_error(row, m->shown.status);
+    json_add_text(row, "query_error", m->shown.status->query_error);
+    json_add_nonzero(row, "query_age_ms", m->shown.status->query_age_ms);
     explain_loss(f, m, text);
     json_add_text(row, "if_lost", text);
     return row;
@@ -361,6 +362,7 @@ static bool logins_use_scram(const struct http *h)
 void api_explain(struct http_request *r)
 {
     struct forecast *f = forecast_new(r->http->agent);
+    document_auto struct api_cluster shown = {0};
     json_t *answer, *rows;
     char text[EXPLAIN_LEN];
     struct ha_peer next;
@@ -390,7 +392,11 @@ void api_explain(struct http_request *r)
     json_add(answer, "members", rows);
     json_add(answer, "scram_logins", json_boolean(logins_use_scram(r->http)));
     json_add(answer, "takeover", takeover_json(f));
-    json_add(answer, "sites", sites_json(f));
+    shown.sites = sites_document(&shown.pool, f, &shown.sites_nr);
+    if (shown.sites != NULL)
+        json_add(answer, "sites", json_array());
+    EACH_OF(shown.sites, shown.sites_nr, site)
+        json_array_append_new(json_object_get(answer, "sites"), api_site_json(site));
     json_add(answer, "timeline_gaps", timeline_gaps_json(f->view.name, &agent_facts(r->http->agent)->timelines));
     json_add(answer, "quorum", json_boolean(f->view.raft.quorum));
     json_add(answer, "age_ms", json_integer((json_int_t)agent_age_ms(r->http->agent)));

@@ -3,28 +3,32 @@
 
 #include "http/internal.h"
 #include "pgquorum/agent/forecast.h"
+#include "pgquorum/api/cluster.h"
 #include "pgquorum/base/buf.h"
-#include "pgquorum/base/json.h"
 
 #include <string.h>
 
-json_t *sites_json(const struct forecast *f)
+const struct api_site *sites_document(struct json_pool *pool, const struct forecast *f, size_t *ret_nr)
 {
     struct site_forecast sites[MEMBERS_MAX];
     unsigned n = f != NULL ? forecast_sites(f, sites) : 0;
-    json_t *rows = n > 0 ? json_array() : NULL;
+    struct api_site *rows = n > 0 ? json_pool_array(pool, n, sizeof(*rows)) : NULL;
 
-    for (const struct site_forecast *site = sites; site < sites + n; site++) {
+    *ret_nr = rows != NULL ? n : 0;
+    for (size_t i = 0; i < *ret_nr; i++) {
+        const struct site_forecast *site = &sites[i];
         bool remote = site->databases > 0 && f->view.cluster.home[0] != 0;
         enum site_mode mode = f->view.cluster.site_mode;
         const char *role = remote && mode != SITES_LABELS ? site_mode_names[mode] : NULL;
-        json_t *row = json_pack("{s:s, s:s*, s:b}", "name", site->name, "role", site->home ? "primary" : role,
-                                "reachable", site->reachable);
 
-        json_add(row, "lag_seconds", site->lag_s != LAG_UNKNOWN ? json_integer(site->lag_s) : NULL);
-        json_add_text(row, "if_lost_code", site_losses[site->loss].code);
-        json_add_text(row, "if_lost", site_losses[site->loss].text);
-        json_array_append_new(rows, row);
+        rows[i] = (struct api_site){.present = true,
+                                    .name = json_pool_text(pool, json_string(site->name)),
+                                    .role = site->home ? "primary" : role,
+                                    .reachable = site->reachable,
+                                    .if_lost_code = site_losses[site->loss].code,
+                                    .if_lost = site_losses[site->loss].text};
+        if (site->lag_s != LAG_UNKNOWN)
+            rows[i].lag_seconds = json_known(site->lag_s);
     }
     return rows;
 }

@@ -78,41 +78,45 @@ static bool is_current(struct http *h, const json_t *report)
            (state_running_procedure(all) != NULL ? backup == NULL || version > backup->id : version == all->version);
 }
 
-json_t *backups_document(struct http *h)
+struct api_backups backups_document(struct http *h, struct json_pool *pool)
 {
-    json_auto_t *report = backups_report(h);
+    const json_t *report = json_pool_keep(pool, backups_report(h));
     const json_t *leaders = json_object_get(report, "window");
     struct repository_report newest = repository_report_of(report), window = repository_report_of(leaders);
     const json_t *last = json_array_get(window.gaps, json_array_size(window.gaps) - 1);
     uint64_t ended_s = newest.ended, to_s = member_count(report, "archived");
     const struct state_procedure *proof;
     struct backup_settings settings;
-    json_t *document;
+    struct api_backups backups;
 
     if (!backup_configured(agent_dynconf(h->agent)->document, &settings))
-        return NULL;
+        return (struct api_backups){0};
     proof = backup_failed_proof(&agent_state(h->agent)->procedures, &settings, report);
     if (proof != NULL && proof->member[0] == '\0') /* it has not got as far as a member */
         proof = NULL;
     to_s = ended_s != 0 && to_s > ended_s ? to_s : ended_s;
-    document = json_pack("{s:s, s:s, s:b}", "repository", settings.repository, "stanza", settings.stanza, "encrypted",
-                         settings.encrypted);
-    json_add(document, "blocks", json_boolean(settings.blocks));
+    backups = (struct api_backups){
+        .present = true,
+        .repository = json_pool_text(pool, json_string(settings.repository)),
+        .stanza = json_pool_text(pool, json_string(settings.stanza)),
+        .encrypted = settings.encrypted,
+        .blocks = settings.blocks,
+        .gaps = json_pool_keep(pool, with_times(window.gaps, "from", "to")),
+        .unprotected = window.unprotected,
+        .broken = window.broken,
+        .window_checked = is_current(h, leaders) && window_is_checked(window) && window.error[0] == '\0',
+        .last_backup = json_pool_text(pool, time_of(ended_s)),
+        .last_proof = json_pool_text(pool, time_of(member_count(report, "proven"))),
+    };
     if (window.gaps != NULL || window.unprotected[0] == '\0') {
-        json_add(document, "restorable_from", time_of(window.from != 0 ? window.from : newest.oldest));
-        json_add(document, "restorable_to",
-                 time_of(last != NULL && window_gap_of(last).to == 0 ? window_gap_of(last).from : to_s));
+        if (last != NULL && window_gap_of(last).to == 0)
+            to_s = window_gap_of(last).from;
+        backups.restorable_from = json_pool_text(pool, time_of(window.from != 0 ? window.from : newest.oldest));
+        backups.restorable_to = json_pool_text(pool, time_of(to_s));
     }
-    json_add(document, "gaps", with_times(window.gaps, "from", "to"));
-    json_add_text(document, "unprotected", window.unprotected);
-    json_add_text(document, "broken", window.broken);
-    json_add_true(document, "window_checked",
-                  is_current(h, leaders) && window_is_checked(window) && window.error[0] == '\0');
-    json_add(document, "last_backup", time_of(ended_s));
-    json_add(document, "last_proof", time_of(member_count(report, "proven")));
     if (proof != NULL && proof->changed_us / 1000000 >= ended_s)
-        json_add(document, "proof_failed", time_of(proof->changed_us / 1000000));
-    return document;
+        backups.proof_failed = json_pool_text(pool, time_of(proof->changed_us / 1000000));
+    return backups;
 }
 
 void api_backups(struct http_request *r)
@@ -121,8 +125,10 @@ void api_backups(struct http_request *r)
     const struct state_procedure *proof = procedure_newest(all, PROCEDURE_BACKUP_VERIFY, true);
     const json_t *own = r->http->local != NULL ? r->http->local->repository : NULL;
     struct repository_report seen = repository_report_of(own);
-    json_t *document = backups_document(r->http);
-    json_auto_t *data = proof != NULL && json_given(document, "last_proof") ? json_from_text(proof->data) : NULL;
+    document_auto struct json_pool pool = {0};
+    struct api_backups summary = backups_document(r->http, &pool);
+    json_t *document = api_backups_json(&summary);
+    json_auto_t *data = proof != NULL && summary.last_proof != NULL ? json_from_text(proof->data) : NULL;
 
     if (document == NULL) {
         reply_text(r, 404, "backups are not set up; run `pgquorum backup setup`");

@@ -99,14 +99,14 @@ static void member_key_positions(json_t *key, const struct member_status *s)
 void document_member_key(json_t *key, const struct agent_member *m)
 {
     const struct member_status *s = m->status;
-    bool silent = strcmp(m->state, "unreachable") == 0;
+    bool silent = m->state == API_UNREACHABLE;
 
     if (m->record != NULL && m->record->role == MEMBER_WITNESS) {
-        json_add(key, "state", json_string(m->state));
-        json_add(key, "role", json_string(m->role));
+        json_add(key, "state", json_string(api_state_text(m->state)));
+        json_add(key, "role", json_string(api_role_text(m->role)));
         return;
     }
-    json_add(key, "state", json_string(silent || s == NULL ? m->state : pg_state_text(s->state)));
+    json_add(key, "state", json_string(silent || s == NULL ? api_state_text(m->state) : pg_state_text(s->state)));
     if (silent || s == NULL)
         return; /* what it said last is no news */
     json_add(key, "role", json_string(pg_role_text(s->role)));
@@ -133,10 +133,9 @@ json_t *document_failsafe(const struct http *h)
     return state_failsafe_members(s);
 }
 
-void document_query_error(json_t *object, const struct member_status *s)
+bool document_task_is_measured(const struct member_status *s)
 {
-    json_add_text(object, "query_error", s->query_error);
-    json_add_nonzero(object, "query_age_ms", s->query_age_ms);
+    return s->task[0] != 0 && s->task_percent <= 100;
 }
 
 void document_task(json_t *object, const struct member_status *s)
@@ -164,12 +163,11 @@ static json_t *document_data(const struct pg_facts *facts)
                      (json_int_t)facts->wal_end_lsn);
 }
 
-void document_cluster_identity(struct http *h, json_t *object)
+const char *document_cluster_identity(struct http *h, struct json_pool *pool)
 {
     char identity[CLUSTER_IDENTITY_LEN];
 
-    if (dcs_cluster_identity(agent_dcs(h->agent), identity))
-        json_add_text(object, "cluster_identity", identity);
+    return dcs_cluster_identity(agent_dcs(h->agent), identity) ? json_pool_text(pool, json_string(identity)) : NULL;
 }
 
 /* For `recover`, which must not go on with the version that does not count. */
@@ -184,10 +182,11 @@ static void document_upgrade(json_t *ours, const struct state_transition *t)
 static json_t *document_ours(struct http *h)
 {
     json_t *ours = json_object();
+    document_auto struct api_member shown = {0};
     const struct member_status *self = agent_self(h->agent);
 
     json_add_text(ours, "version", PGQUORUM_VERSION);
-    document_cluster_identity(h, ours);
+    json_add_text(ours, "cluster_identity", document_cluster_identity(h, &shown.pool));
     json_add_text(ours, "reason", agent_reason(h->agent));
     json_add_text(ours, "reason_code", reason_name(agent_reason_code(h->agent)));
     json_add_text(ours, "failure", agent_facts(h->agent)->failure);
@@ -201,8 +200,13 @@ static json_t *document_ours(struct http *h)
     json_add_true(ours, "reinit_keeps_files", agent_reinitialize_may_refuse(h->agent));
     json_add_text(ours, "reinit_refusal", agent_reinitialize_refusal(h->agent));
     local_status_document(h, ours);
-    json_add(ours, "vip", vip_document(&self->vip));
-    pgbouncer_document(ours, self);
+    shown.vip = vip_document(&self->vip);
+    json_add(ours, "vip", api_vip_json(&shown.vip));
+    shown.pgbouncer = pgbouncer_document(&shown.pool, self, &shown.pgbouncer_nr);
+    if (shown.pgbouncer != NULL)
+        json_add(ours, "pgbouncer", json_array());
+    EACH_OF(shown.pgbouncer, shown.pgbouncer_nr, pooler)
+        json_array_append_new(json_object_get(ours, "pgbouncer"), api_pooler_json(pooler));
     json_add(ours, "data", document_data(agent_facts(h->agent)));
     return ours;
 }

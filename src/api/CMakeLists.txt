@@ -1,0 +1,4 @@
+target_sources(core PRIVATE
+  cluster.c
+  procedure.c
+  states.c)

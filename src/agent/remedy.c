@@ -10,6 +10,7 @@
 #include "pgquorum/agent/policy/other_side.h"
 #include "pgquorum/agent/policy/reason.h"
 #include "pgquorum/agent/takeover_forecast.h"
+#include "pgquorum/api/explanation.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
@@ -309,17 +310,18 @@ static json_t *loss_of(const struct forecast *f, enum step step, const char *mem
 static void add(const struct search *s, enum step step, const char *member)
 {
     const char *holder = s->f->view.lock.holder;
-    json_t *row = json_object();
+    json_auto_t *command = steps[step].runbook != NULL ? json_sprintf("follow %s", steps[step].runbook)
+                                                       : expand(steps[step].command, member, holder, true);
+    json_auto_t *condition = expand(steps[step].condition, member, holder, false);
+    json_auto_t *loses = loss_of(s->f, step, member);
+    struct api_remedy row = {.present = true,
+                             .code = steps[step].code,
+                             .command = json_string_value(command),
+                             .run_on = steps[step].local ? member : NULL,
+                             .condition = json_string_value(condition),
+                             .loses = json_string_value(loses)};
 
-    json_add_text(row, "code", steps[step].code);
-    if (steps[step].runbook != NULL)
-        json_add(row, "command", json_sprintf("follow %s", steps[step].runbook));
-    else
-        json_add(row, "command", expand(steps[step].command, member, holder, true));
-    json_add_text(row, "run_on", steps[step].local ? member : NULL);
-    json_add(row, "condition", expand(steps[step].condition, member, holder, false));
-    json_add(row, "loses", loss_of(s->f, step, member));
-    json_array_append_new(s->list, row);
+    json_array_append_new(s->list, api_remedy_json(&row));
 }
 
 /* ---- which steps ---- */
@@ -574,16 +576,15 @@ const char *remedies_text(const struct forecast *f, char ret[EXPLAIN_LEN])
 
     ret[0] = '\0';
     EACH_ITEM(list, row) {
-        const char *command = "", *condition = "", *loses = "", *host = NULL;
-        bool is_page = ANY_OF(steps, LENGTH_OF(steps), one, one->runbook != NULL && member_is(row, "code", one->code));
+        struct api_remedy remedy = api_remedy_of(NULL, row);
+        bool has_host = remedy.run_on[0] != '\0';
+        bool is_page = ANY_OF(steps, LENGTH_OF(steps), one, one->runbook != NULL && same_text(remedy.code, one->code));
         const char *quote = is_page ? "" : "`";
         int len;
 
-        (void)json_unpack(row, "{s:s, s:s, s:s, s?s}", "command", &command, "condition", &condition, "loses", &loses,
-                          "run_on", &host);
         len = snprintf(ret + at, EXPLAIN_LEN - at, "%s%s%s%s%s: %s%s%s, which loses %s; ", at > 0 ? "or " : "",
-                       host != NULL ? "on " : "", host != NULL ? host : "", host != NULL ? ", " : "", condition, quote,
-                       command, quote, loses);
+                       has_host ? "on " : "", remedy.run_on, has_host ? ", " : "", remedy.condition, quote,
+                       remedy.command, quote, remedy.loses);
         if (at + (size_t)len >= room)
             break; /* a later remedy might fit, but may lose more data */
         at += (size_t)len;

@@ -123,50 +123,50 @@ static json_t *unfitness_json(unsigned faults)
     return names;
 }
 
-static unsigned unfitness_parse(const json_t *names)
+static unsigned unfitness_parse(const struct api_candidate *document)
 {
     unsigned faults = 0;
 
     EACH_OF(fault_names, LENGTH_OF(fault_names), row) {
-        if (json_has_text(names, row->name))
+        if (names_contain(document->faults, document->faults_nr, row->name))
             faults |= row->fault;
     }
     return faults;
 }
 
-json_t *takeover_candidate_json(const struct takeover_candidate *c)
+struct api_candidate takeover_candidate_document(struct json_pool *pool, const struct takeover_candidate *c)
 {
-    json_t *object = json_object();
+    struct api_candidate document = {.present = true,
+                                     .name = json_pool_copy(pool, c->peer.name),
+                                     .timeline = c->peer.timeline,
+                                     .location = c->peer.lsn,
+                                     .replayed_location = c->peer.replayed_lsn,
+                                     .failover_priority = (uint64_t)c->peer.priority,
+                                     .other_site = c->peer.away,
+                                     .synchronous = c->peer.in_sync,
+                                     .has_data = c->has_data,
+                                     .last_primary = c->last_primary,
+                                     .promoted_outside = c->promoted_outside,
+                                     .obstacle = json_pool_copy(pool, c->obstacle)};
 
-    json_add_text(object, "name", c->peer.name);
-    json_add(object, "timeline", json_integer((json_int_t)c->peer.timeline));
-    json_add(object, "location", json_integer((json_int_t)c->peer.lsn));
-    json_add(object, "replayed_location", json_integer((json_int_t)c->peer.replayed_lsn));
-    json_add(object, "faults", unfitness_json(c->peer.unfit));
-    json_add(object, "failover_priority", json_integer(c->peer.priority));
-    json_add_true(object, "other_site", c->peer.away);
-    json_add_true(object, "synchronous", c->peer.in_sync);
-    json_add_true(object, "has_data", c->has_data);
-    json_add_true(object, "last_primary", c->last_primary);
-    json_add_true(object, "promoted_outside", c->promoted_outside);
-    json_add_text(object, "obstacle", c->obstacle);
-    return object;
+    document.faults = json_pool_texts(pool, json_pool_keep(pool, unfitness_json(c->peer.unfit)), &document.faults_nr);
+    return document;
 }
 
-void takeover_candidate_parse(const json_t *object, struct takeover_candidate *ret)
+void takeover_candidate_parse(const struct api_candidate *document, struct takeover_candidate *ret)
 {
     *ret = (struct takeover_candidate){
-        .peer = {.timeline = (uint32_t)member_count(object, "timeline"),
-                 .lsn = member_count(object, "location"),
-                 .replayed_lsn = member_count(object, "replayed_location"),
-                 .unfit = unfitness_parse(json_object_get(object, "faults")),
-                 .priority = (int)member_count(object, "failover_priority"),
-                 .away = member_flag(object, "other_site"),
-                 .in_sync = member_flag(object, "synchronous")},
-        .has_data = member_flag(object, "has_data"),
-        .last_primary = member_flag(object, "last_primary"),
-        .promoted_outside = member_flag(object, "promoted_outside"),
+        .peer = {.timeline = (uint32_t)document->timeline,
+                 .lsn = document->location,
+                 .replayed_lsn = document->replayed_location,
+                 .unfit = unfitness_parse(document),
+                 .priority = (int)document->failover_priority,
+                 .away = document->other_site,
+                 .in_sync = document->synchronous},
+        .has_data = document->has_data,
+        .last_primary = document->last_primary,
+        .promoted_outside = document->promoted_outside,
     };
-    snprintf(ret->peer.name, sizeof(ret->peer.name), "%s", member_text(object, "name"));
-    snprintf(ret->obstacle, sizeof(ret->obstacle), "%s", member_text(object, "obstacle"));
+    snprintf(ret->peer.name, sizeof(ret->peer.name), "%s", document->name);
+    snprintf(ret->obstacle, sizeof(ret->obstacle), "%s", document->obstacle);
 }

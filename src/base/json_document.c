@@ -52,6 +52,11 @@ const char *json_pool_text(struct json_pool *pool, json_t *text)
     return json_string_value(json_pool_keep(pool, text));
 }
 
+const char *json_pool_copy(struct json_pool *pool, const char *text)
+{
+    return json_pool_text(pool, json_string(text));
+}
+
 static void *array_for(struct json_pool *pool, const json_t *array, size_t size, size_t *ret_nr)
 {
     void *items = json_is_array(array) ? json_pool_array(pool, json_array_size(array), size) : NULL;

@@ -5,6 +5,7 @@
 #include "cli/output.h"
 #include "pgquorum/api/cluster.h"
 #include "pgquorum/api/procedure.h"
+#include "pgquorum/api/status.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/cli/cli.h"
 #include "pgquorum/config/config.h"
@@ -144,6 +145,8 @@ bool cluster_call(const struct cli *cli, const struct cluster *c, const struct a
 /* The JSON that a node answers with 200, else NULL. */
 json_t *cli_get_json(const struct cli *cli, const char *base, const char *path);
 json_t *member_get_json(const struct cli *cli, const struct api_member *member, const char *path);
+/* A node's answer to /patroni. It is `present` also with the status 503, as while PostgreSQL is down. Close it. */
+struct api_status cli_get_status(const struct cli *cli, const char *base, unsigned timeout_ms, struct http_call *call);
 
 /* ---- members given by role and name (members.c) ---- */
 

@@ -3,6 +3,8 @@
 
 #include "http/samples/recorder.h"
 #include "pgquorum/api/cluster.h"
+#include "pgquorum/api/explanation.h"
+#include "pgquorum/api/status.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/err.h"
@@ -316,7 +318,7 @@ struct health_facts {
     enum pg_role role; /* as reported */
     bool sync_standby, quorum_standby;
     uint64_t leader_lsn, replayed_lsn, received_lsn;
-    const char *replication_state; /* NULL none */
+    enum api_state replication_state; /* API_OTHER_STATE none */
     const json_t *tags;            /* NULL none */
     uint64_t maximum_lag;
     bool has_end_lsn; /* latest_end_lsn of the WAL receiver is known */
@@ -332,7 +334,7 @@ bool health_view(struct http *h); /* the view of the replicated state is valid *
 /* Facts shared with the status document. */
 bool health_query_ok(const struct pg_facts *facts);
 enum pg_role health_role(struct http *h);
-const char *health_replication_state(const struct pg_facts *facts);
+enum api_state health_replication_state(const struct pg_facts *facts);
 bool health_standby_listed(struct http *h);
 
 /* ---- explain.c ---- */
@@ -401,8 +403,7 @@ const char *document_status(struct http *h, bool concealed, size_t *ret_len);
  * where that mode can help (src/agent/failsafe.c), and whoever watches the mode asks everywhere. */
 json_t *document_failsafe(const struct http *h);
 const char *document_cluster_identity(struct http *h, struct json_pool *pool); /* NULL until it is known */
-/* Add what a member is busy with: task, and where it is known task_percent, task_bytes, task_total_bytes. */
-void document_task(json_t *object, const struct member_status *s);
+/* Whether the member is busy with a task whose progress is known. */
 bool document_task_is_measured(const struct member_status *s);
 /* NULL without poolers. */
 const struct api_pooler *pgbouncer_document(struct json_pool *pool, const struct member_status *status, size_t *ret_nr);
@@ -437,7 +438,7 @@ void api_explain(struct http_request *r);
 /* NULL without sites, or if f is NULL. */
 const struct api_site *sites_document(struct json_pool *pool, const struct forecast *f, size_t *ret_nr);
 void sites_metrics(const struct forecast *f, const char *labels, struct buf *out);
-json_t *timeline_gaps_json(const char *name, const struct timeline_facts *facts);
+void timeline_gaps_add(struct api_explanation *answer, const char *name, const struct timeline_facts *facts);
 void api_dashboard(struct http_request *r);
 void api_docs(struct http_request *r);
 void api_logs(struct http_request *r);
@@ -573,7 +574,7 @@ struct http {
 
 /* local_status.c */
 struct local_status local_status_now(const struct http *h);
-void local_status_document(const struct http *h, json_t *ours);
+void local_status_document(const struct http *h, struct json_pool *pool, struct api_agent *ours);
 void local_status_metrics(const struct http *h, const char *labels, struct buf *out);
 
 uint64_t http_now(const struct http *h);

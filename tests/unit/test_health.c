@@ -239,10 +239,10 @@ static void test_replication_state(void **state)
 
     (void)state;
     assert_int_equal(health_code(&f, "/replica", "replication_state=streaming"), 503);
-    f.replication_state = "streaming";
+    f.replication_state = API_STREAMING;
     assert_int_equal(health_code(&f, "/replica", "replication_state=streaming"), 200);
     assert_int_equal(health_code(&f, "/replica", "replication_state=in+archive+recovery"), 503);
-    f.replication_state = "in archive recovery";
+    f.replication_state = API_IN_ARCHIVE_RECOVERY;
     assert_int_equal(health_code(&f, "/replica", "replication_state=in%20archive%20recovery"), 200);
 }
 
@@ -304,7 +304,7 @@ static void test_readiness(void **state)
     f.received_lsn = 0x2000000;
     f.replayed_lsn = 0x1000000;
     assert_int_equal(health_readiness(&f, ""), 503); /* not streaming */
-    f.replication_state = "streaming";
+    f.replication_state = API_STREAMING;
     assert_int_equal(health_readiness(&f, ""), 503); /* replays too late */
     assert_int_equal(health_readiness(&f, "mode=apply"), 503);
     assert_int_equal(health_readiness(&f, "mode=write"), 200);
@@ -323,7 +323,7 @@ static void test_readiness(void **state)
     f.failsafe = false;
     f.has_end_lsn = true;
     assert_int_equal(health_readiness(&f, ""), 200);
-    f.replication_state = "in archive recovery";
+    f.replication_state = API_IN_ARCHIVE_RECOVERY;
     assert_int_equal(health_readiness(&f, ""), 503);
 }
 
@@ -533,7 +533,7 @@ static void test_strict_readiness(void **state)
     assert_null(health_unready(&f, ""));
     f = facts_of(REPLICA);
     assert_string_equal(health_unready(&f, ""), "it is not streaming");
-    f.replication_state = "streaming";
+    f.replication_state = API_STREAMING;
     assert_null(health_unready(&f, ""));
     f.leader_lsn = 100;
     assert_non_null(strstr(health_unready(&f, ""), "lag"));

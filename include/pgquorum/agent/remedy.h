@@ -5,7 +5,7 @@
 
 #include <jansson.h>
 
-/* The steps that end an outage, as an array of {code, command, run_on, condition, loses}; it may be empty. */
+/* The steps that end an outage, as an array of api_remedy (api/explanation.h); it may be empty. */
 json_t *remedies_json(const struct forecast *f);
 /* Those that fit, for the advice of a finding; each ends in "; ". Returns ret. */
 const char *remedies_text(const struct forecast *f, char ret[EXPLAIN_LEN]);

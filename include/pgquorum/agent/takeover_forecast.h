@@ -2,6 +2,7 @@
 #define PGQUORUM_TAKEOVER_FORECAST_H
 
 #include "pgquorum/agent/forecast.h"
+#include "pgquorum/api/explanation.h"
 
 /* Which member would become the primary by `takeover` or `recover`. Those two commands, `explain` and the sites'
  * forecast all ask here. The facts and their order are the election's, but PostgreSQL need not run. Pure. */
@@ -31,7 +32,7 @@ bool forecast_takeover(const struct forecast *f, const char *lost_site, struct t
 bool forecast_promises_takeover(const struct forecast *f, const char *lost_site, struct takeover_candidate *ret);
 
 /* Each member describes itself to the commands in this form, since the survivors may not reach each other. */
-json_t *takeover_candidate_json(const struct takeover_candidate *c);
-void takeover_candidate_parse(const json_t *object, struct takeover_candidate *ret);
+struct api_candidate takeover_candidate_document(struct json_pool *pool, const struct takeover_candidate *c);
+void takeover_candidate_parse(const struct api_candidate *document, struct takeover_candidate *ret);
 
 #endif

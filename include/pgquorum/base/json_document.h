@@ -30,7 +30,13 @@ struct json_pool {
 void *json_pool_array(struct json_pool *pool, size_t nr, size_t size); /* zeroed */
 json_t *json_pool_keep(struct json_pool *pool, json_t *value);         /* takes the reference */
 const char *json_pool_text(struct json_pool *pool, json_t *text);      /* likewise, and returns its characters */
+const char *json_pool_copy(struct json_pool *pool, const char *text);
 const char *const *json_pool_texts(struct json_pool *pool, const json_t *array, size_t *ret_nr); /* borrows them */
+
+static inline struct json_maybe json_decided(bool value)
+{
+    return (struct json_maybe){.known = true, .value = value};
+}
 
 static inline struct json_number json_known(int64_t value)
 {

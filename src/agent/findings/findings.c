@@ -116,16 +116,15 @@ bool subjects_overlap(const char *a, const char *b)
     return a[0] == '\0' || b[0] == '\0' || strcmp(a, b) == 0;
 }
 
-static bool is_same(const struct finding *known, const json_t *finding)
+static bool is_same(const struct finding *known, const struct api_finding *finding)
 {
-    return strcmp(known->code, member_text(finding, "code")) == 0 &&
-           strcmp(known->member, member_text(finding, "member")) == 0 &&
-           subjects_overlap(known->subject, member_text(finding, "subject"));
+    return strcmp(known->code, finding->code) == 0 && strcmp(known->member, finding->member) == 0 &&
+           subjects_overlap(known->subject, finding->subject);
 }
 
-void finding_import(struct judgement *j, const json_t *finding, unsigned known_nr)
+void finding_import(struct judgement *j, const struct api_finding *finding, unsigned known_nr)
 {
-    const char *level = member_text(finding, "level");
+    const char *level = finding->level;
     struct finding *f;
 
     if (ANY_OF(j->list, known_nr, known, is_same(known, finding)))
@@ -137,46 +136,55 @@ void finding_import(struct judgement *j, const json_t *finding, unsigned known_n
         f->level = FINDING_NOTE;
     else
         f->level = FINDING_RISK;
-    COPY(f->code, member_text(finding, "code"));
-    COPY(f->member, member_text(finding, "member"));
-    COPY(f->subject, member_text(finding, "subject"));
-    COPY(f->what, member_text(finding, "what"));
-    COPY(f->advice, member_text(finding, "advice"));
-    COPY(f->runbook, member_text(finding, "runbook"));
-    COPY(f->quote, member_text(finding, "quote"));
-    f->alarm_after_s = (uint32_t)member_count(finding, "alarm_after");
+    COPY(f->code, finding->code);
+    COPY(f->member, finding->member);
+    COPY(f->subject, finding->subject);
+    COPY(f->what, finding->what);
+    COPY(f->advice, finding->advice);
+    COPY(f->runbook, finding->runbook);
+    COPY(f->quote, finding->quote);
+    f->alarm_after_s = (uint32_t)finding->alarm_after;
+}
+
+struct api_finding finding_document(const struct finding *f)
+{
+    return (struct api_finding){.present = true,
+                                .code = f->code,
+                                .level = finding_level_name(f->level),
+                                .member = f->member,
+                                .what = f->what,
+                                .advice = f->advice,
+                                .runbook = f->runbook,
+                                .subject = f->subject,
+                                .alarm_after = f->alarm_after_s,
+                                .planned = f->planned,
+                                .quote = f->quote};
 }
 
 json_t *finding_json(const struct finding *f)
 {
-    json_t *finding =
-        json_pack("{s:s, s:s, s:s?, s:s, s:s, s:s}", "code", f->code, "level", finding_level_name(f->level), "member",
-                  f->member[0] != 0 ? f->member : NULL, "what", f->what, "advice", f->advice, "runbook", f->runbook);
+    struct api_finding finding = finding_document(f);
 
-    json_add_text(finding, "subject", f->subject);
-    if (f->alarm_after_s != 0)
-        json_add(finding, "alarm_after", json_integer(f->alarm_after_s));
-    if (f->planned)
-        json_add(finding, "planned", json_true());
-    return finding;
+    finding.quote = NULL;
+    return api_finding_json(&finding);
 }
 
 json_t *finding_json_quoted(const struct finding *f)
 {
-    json_t *finding = finding_json(f);
+    struct api_finding finding = finding_document(f);
 
-    json_add_text(finding, "quote", f->quote);
-    return finding;
+    return api_finding_json(&finding);
 }
 
 void judgement_pass(struct judgement *j, const char *member, const char *format, ...)
 {
     char text[FINDING_TEXT_LEN];
+    struct api_passed passed = {.present = true, .member = member != NULL ? member : "", .what = text};
 
     FORMAT_ARGUMENTS(text, sizeof(text), format);
     if (j->passed == NULL)
         j->passed = json_array();
-    json_array_append_new(j->passed, json_pack("{s:s?, s:s}", "member", member, "what", text));
+    json_array_append_new(j->passed, api_passed_json(&passed));
 }
 
 const struct finding *judgement_find(const struct judgement *j, const char *code, const char *member)

@@ -148,8 +148,11 @@ static void import_published(struct judgement *j, const struct member_status *st
     const json_t *list = json_object_get(published, "list");
     unsigned known_nr = j->nr;
 
-    EACH_ITEM(list, item)
-        finding_import(j, item, known_nr);
+    EACH_ITEM(list, item) {
+        struct api_finding finding = api_finding_of(NULL, item);
+
+        finding_import(j, &finding, known_nr);
+    }
 }
 
 void judge(const struct judge_input *in, struct judge_memory *memory, struct judgement *ret)

@@ -455,13 +455,11 @@ static int cluster_need_state(const struct cli *cli, struct cluster *c)
 static int agent_need_release(const struct cli *cli, const char *base, const struct cluster *c)
 {
     call_auto call = {0};
-    json_auto_t *status = NULL;
+    document_auto struct api_status status = cli_get_status(cli, base, CLI_PATIENT_MS, &call);
     char errmsg[ERRMSG_LEN];
     bool refused;
 
-    if (cli_call(cli, base, "GET", "/patroni", NULL, CLI_PATIENT_MS, &call)) /* 503 while PostgreSQL is down */
-        status = json_from_text(buf_cstr(&call.answer));
-    refused = c != NULL ? cluster_release_refused(c, status, errmsg) : status_release_refused(status, errmsg);
+    refused = c != NULL ? cluster_release_refused(c, &status, errmsg) : status_release_refused(&status, errmsg);
     return refused ? cli_error(cli, "%s", errmsg) : 0;
 }
 
@@ -722,4 +720,11 @@ json_t *member_get_json(const struct cli *cli, const struct api_member *member, 
     char base[URL_LEN];
 
     return member_base(member, base) ? cli_get_json(cli, base, path) : NULL;
+}
+
+struct api_status cli_get_status(const struct cli *cli, const char *base, unsigned timeout_ms, struct http_call *call)
+{
+    bool answered = cli_call(cli, base, "GET", "/patroni", NULL, timeout_ms, call);
+
+    return api_status_take(answered ? json_from_text(buf_cstr(&call->answer)) : NULL);
 }

@@ -21,19 +21,9 @@ bool release_refused(const char *member, const char *version, char errmsg[ERRMSG
     return true;
 }
 
-static const char *status_name(const json_t *status)
+bool status_release_refused(const struct api_status *status, char errmsg[ERRMSG_LEN])
 {
-    return member_text(json_object_get(status, "patroni"), "name");
-}
-
-static const char *status_version(const json_t *status)
-{
-    return member_text(json_object_get(status, "pgquorum"), "version");
-}
-
-bool status_release_refused(const json_t *status, char errmsg[ERRMSG_LEN])
-{
-    return release_refused(status_name(status), status_version(status), errmsg);
+    return release_refused(status->patroni.name, status->pgquorum.version, errmsg);
 }
 
 static const char *recorded_version(const json_t *state, const char *member)
@@ -69,16 +59,16 @@ bool release_check_is_due(const struct cli *cli, const struct cluster *c)
 
 /* An old record alone is no reason to refuse, or the owner could not operate an upgraded cluster: a lost member keeps
  * its record, and an upgraded one can change its own only with a majority. So we ask the agent that has answered. */
-bool cluster_release_refused(const struct cluster *c, const json_t *status, char errmsg[ERRMSG_LEN])
+bool cluster_release_refused(const struct cluster *c, const struct api_status *status, char errmsg[ERRMSG_LEN])
 {
     if (status_release_refused(status, errmsg))
         return true;
-    if (release_is_upgraded(status_version(status))) /* it admits no old peer */
+    if (release_is_upgraded(status->pgquorum.version)) /* it admits no old peer */
         return false;
     EACH_OF(c->api.members, c->api.members_nr, member) {
         const char *name = member->name;
 
-        if (same_text(name, status_name(status)) || member->state == API_UNREACHABLE)
+        if (same_text(name, status->patroni.name) || member->state == API_UNREACHABLE)
             continue;
         if (recorded_release_refused(c->state, name, errmsg))
             return true;

@@ -70,8 +70,7 @@ static void add_roots(struct buf *pem, const json_t *list)
 }
 
 /* The agent's user names these files and owns their directory, so root uses them with that user's permissions. */
-static int write_both(const struct cli *cli, const json_t *former, const json_t *list,
-                      char ret_path[PG_PATH_LEN])
+static int write_both(const struct cli *cli, const json_t *former, const json_t *list, char ret_path[PG_PATH_LEN])
 {
     json_auto_t *document = managed_without_installed(cli->config);
     const char *own_path = document_text(document, REPLICATION_KEY("sslrootcert"));

@@ -9,6 +9,7 @@
 #include "cli/wait.h"
 #include "os/fs.h"
 #include "os/tcp.h"
+#include "pgquorum/api/findings.h"
 #include "pgquorum/base/err.h"
 #include "pgquorum/base/file_head.h"
 #include "pgquorum/base/json.h"
@@ -119,7 +120,8 @@ static void observe_server(struct change *change, const struct api_member *membe
  * can still fail because of its own TLS settings. */
 static void observe(struct change *change)
 {
-    json_auto_t *report = cli_get_json(change->cli, change->cluster->base, "/findings");
+    document_auto struct api_findings report =
+        api_findings_take(cli_get_json(change->cli, change->cluster->base, "/findings"));
 
     json_array_clear(change->servers);
     change->late = NULL;
@@ -128,9 +130,9 @@ static void observe(struct change *change)
         observe_server(change, member, false);
         observe_server(change, member, true);
     }
-    EACH_ITEM(json_object_get(report, "findings"), finding) {
-        if (member_is(finding, "code", "certificate_unusable"))
-            errmsg_set(change->failure, "%s", member_text(finding, "what"));
+    EACH_OF(report.findings, report.findings_nr, finding) {
+        if (same_text(finding->code, "certificate_unusable"))
+            errmsg_set(change->failure, "%s", finding->what);
     }
 }
 

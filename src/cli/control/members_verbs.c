@@ -1,3 +1,4 @@
+#include "pgquorum/api/findings.h"
 #include "restart_sequence.h"
 
 #include "cli/wait.h"
@@ -58,14 +59,15 @@ int reload_verb(struct cli *cli)
 /* ---- reinit ---- */
 
 /* On a terminal one line that is written over: "n3: 42%, about 3 min left". */
-static void reinit_progress(const struct cli *cli, const struct api_member *member, const json_t *status, struct pace *pace)
+static void reinit_progress(const struct cli *cli, const struct api_member *member, const struct api_status *status,
+                            struct pace *pace)
 {
-    const json_t *percent = json_object_get(json_object_get(status, "pgquorum"), "task_percent");
+    struct json_number percent = status->pgquorum.task_percent;
 
-    if (!cli->terminal || !json_is_integer(percent))
+    if (!cli->terminal || !percent.known)
         return;
-    fprintf(cli->io.out, "\r%s: %d%%%s\033[K\r", member->name, (int)json_integer_value(percent),
-            pace_time_left(pace, (double)json_integer_value(percent)));
+    fprintf(cli->io.out, "\r%s: %d%%%s\033[K\r", member->name, (int)percent.value,
+            pace_time_left(pace, (double)percent.value));
     fflush(cli->io.out);
 }
 
@@ -77,12 +79,12 @@ enum reinit_outcome { REINIT_RUNS,
 static enum reinit_outcome reinit_outcome(const struct cli *cli, const struct api_member *member, const char *old_start,
                                           struct pace *pace)
 {
-    json_auto_t *status = member_get_json(cli, member, "/patroni");
+    document_auto struct api_status status = api_status_take(member_get_json(cli, member, "/patroni"));
 
-    reinit_progress(cli, member, status, pace);
-    if (member_flag(json_object_get(status, "pgquorum"), "reinit_dropped"))
+    reinit_progress(cli, member, &status, pace);
+    if (status.pgquorum.reinit_dropped)
         return REINIT_DROPPED;
-    if (member_is(status, "state", "running") && !member_is(status, "postmaster_start_time", old_start))
+    if (status.state == API_RUNNING && !same_text(status.postmaster_start_time, old_start))
         return REINIT_DONE;
     return REINIT_RUNS;
 }
@@ -124,14 +126,13 @@ static bool reinit_refused(const struct cli *cli, const struct api_member *membe
 
     cli_say(cli, "A difference between the members is reported, so %s first keeps its files that differ", name);
     do {
-        json_auto_t *status = member_get_json(cli, member, "/patroni");
-        const json_t *ours = json_object_get(status, "pgquorum");
+        document_auto struct api_status status = api_status_take(member_get_json(cli, member, "/patroni"));
 
-        if (json_given(ours, "reinit_refusal") != NULL) {
-            cli_say(cli, "Failed: reinitialize for member %s, %s", name, member_text(ours, "reinit_refusal"));
+        if (status.pgquorum.reinit_refusal[0] != '\0') {
+            cli_say(cli, "Failed: reinitialize for member %s, %s", name, status.pgquorum.reinit_refusal);
             return true;
         }
-        if (status != NULL && !member_flag(ours, "reinit_keeps_files"))
+        if (status.present && !status.pgquorum.reinit_keeps_files)
             return false;
     } while (wait_again(&wait));
     cli_say(cli, "%s has not finished that yet. If it fails, the member keeps its data, and its log says why.", name);
@@ -189,14 +190,14 @@ static int reinit_ask(const struct cli *cli, struct selection *members)
 static void reinit_warn(const struct cli *cli, const struct api_member *primary)
 {
     static const char *const codes[] = {"pages_missing", "pages_damaged", "tablespace_missing", NULL};
-    json_auto_t *answer = primary != NULL ? member_get_json(cli, primary, "/findings") : NULL;
+    document_auto struct api_findings answer = api_findings_take(primary != NULL ? member_get_json(cli, primary, "/findings") : NULL);
 
-    EACH_ITEM(json_object_get(answer, "findings"), finding) {
-        if (member_is(finding, "member", member_name(primary)) &&
-            text_listed(codes, member_text(finding, "code")))
+    EACH_OF(answer.findings, answer.findings_nr, finding) {
+        if (same_text(finding->member, member_name(primary)) &&
+            text_listed(codes, finding->code))
             fprintf(cli->io.err, "Warning: %s. That is the primary, so reinit may delete the last good copy of these rows. "
                                  "See `pgquorum doctor`.\n",
-                    member_text(finding, "what"));
+                    finding->what);
     }
 }
 
@@ -212,10 +213,11 @@ static int reinit_members(const struct cli *cli, struct selection *members)
         return rv;
     while (i < members->nr) {
         const struct api_member *member = members->members[i];
-        json_auto_t *status = cli_flag(cli, "wait") ? member_get_json(cli, member, "/patroni") : NULL;
-        bool unknown = cli_flag(cli, "wait") && status == NULL; /* the old server would pass for the new one */
+        document_auto struct api_status status =
+            api_status_take(cli_flag(cli, "wait") ? member_get_json(cli, member, "/patroni") : NULL);
+        bool unknown = cli_flag(cli, "wait") && !status.present; /* the old server would pass for the new one */
 
-        json_object_set_new(old_starts, member->name, json_string(member_text(status, "postmaster_start_time")));
+        json_object_set_new(old_starts, member->name, json_string(status.postmaster_start_time));
         if (unknown)
             cli_say(cli, "Failed: reinitialize for member %s, it does not answer /patroni", member->name);
         if (!unknown && reinit_member(cli, member) == 0) {

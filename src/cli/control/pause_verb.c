@@ -11,13 +11,13 @@ enum { PAUSE_POLL_MS = 200,
 static bool member_settled(const struct cli *cli, const struct api_member *member, bool pause)
 {
     call_auto call = {0};
-    json_auto_t *status = NULL;
+    document_auto struct api_status status = {0};
     char base[URL_LEN];
 
     if (!member_base(member, base) || !cli_call(cli, base, "GET", "/patroni", NULL, CLI_FIND_MS, &call))
         return member->state == API_UNREACHABLE || member->state == API_STOPPED;
-    status = json_loads(buf_cstr(&call.answer), 0, NULL);
-    return json_is_object(status) && member_flag(status, "pause") == pause;
+    status = api_status_take(json_loads(buf_cstr(&call.answer), 0, NULL));
+    return status.present && status.pause == pause;
 }
 
 /* Until every member has noticed, except those that the cluster knows to be down. */

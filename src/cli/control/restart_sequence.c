@@ -17,36 +17,34 @@
 /* ---- the wait for a standby ---- */
 
 /* What the procedure needs of a /patroni document. */
-static void read_status(const json_t *document, struct member_status *s)
+static void read_status(const struct api_status *status, struct member_status *s)
 {
-    const json_t *own = json_object_get(document, "pgquorum"), *xlog = json_object_get(document, "xlog");
-
-    for (enum pg_state state = PG_INITDB; state <= PG_CRASHED; state++)
-        s->state = member_is(document, "state", pg_state_text(state)) ? state : s->state;
-    for (enum pg_role role = ROLE_REPLICA; role <= ROLE_PROMOTED; role++)
-        s->role = member_is(document, "role", pg_role_text(role)) ? role : s->role;
-    s->streaming = member_is(document, "replication_state", "streaming");
-    s->in_archive_recovery = !member_is(document, "replication_state", "");
-    s->flush_lsn = member_count(xlog, "location");
-    s->replayed_lsn = member_count(xlog, "replayed_location");
-    snprintf(s->task, sizeof(s->task), "%s", member_text(own, "task"));
-    snprintf(s->reason, sizeof(s->reason), "%s", member_text(own, "reason"));
+    if (status->state >= API_SERVER_STATES)
+        s->state = (enum pg_state)(status->state - API_SERVER_STATES);
+    if (status->role >= API_SERVER_ROLES)
+        s->role = (enum pg_role)(status->role - API_SERVER_ROLES);
+    s->streaming = status->replication_state == API_STREAMING;
+    s->in_archive_recovery = status->replication_state_text[0] != '\0';
+    s->flush_lsn = (uint64_t)status->xlog.location.value;
+    s->replayed_lsn = (uint64_t)status->xlog.replayed_location.value;
+    snprintf(s->task, sizeof(s->task), "%s", status->pgquorum.task);
+    snprintf(s->reason, sizeof(s->reason), "%s", status->pgquorum.reason);
     if (s->state == PG_STARTING || s->state == PG_START_FAILED)
-        snprintf(s->procedure_error, sizeof(s->procedure_error), "%s", member_text(own, "failure"));
+        snprintf(s->procedure_error, sizeof(s->procedure_error), "%s", status->pgquorum.failure);
 }
 
 /* Asks the member itself, since what the others know of it may be from before its restart. */
 static void survey(const struct cli *cli, const struct api_member *member, struct member_status *s,
                    struct procedure_view *view)
 {
-    json_auto_t *document = member_get_json(cli, member, "/patroni");
+    document_auto struct api_status status = api_status_take(member_get_json(cli, member, "/patroni"));
 
     member_status_close(s);
-    read_status(document, s);
+    read_status(&status, s);
     s->postmaster_start_us = 1; /* it differs from the recorded 0, which says that the restart is over */
     s->procedure_version = view->version;
     view->members[0] = (struct procedure_member){.name = member->name,
-                                                 .status = document != NULL ? s : NULL,
+                                                 .status = status.present ? s : NULL,
                                                  .leader = s->role == ROLE_PRIMARY || s->role == ROLE_STANDBY_LEADER,
                                                  .may_lead = member_may_lead(member)};
     view->now_ms = monotonic_ms();

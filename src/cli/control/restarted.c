@@ -13,14 +13,14 @@ json_t *server_starts(const struct cli *cli, const struct cluster *c)
     starts = json_object();
     EACH_OF(c->api.members, c->api.members_nr, member) {
         call_auto call = {0};
-        json_auto_t *status = NULL;
+        document_auto struct api_status status = {0};
         char base[URL_LEN];
 
         if (member->state == API_UNREACHABLE || !member_base(member, base) ||
             !cli_call(cli, base, "GET", "/patroni", NULL, CLI_PATIENT_MS, &call))
             continue;
-        status = json_from_text(buf_cstr(&call.answer));
-        json_add(starts, member->name, json_string(member_text(status, "postmaster_start_time")));
+        status = api_status_take(json_from_text(buf_cstr(&call.answer)));
+        json_add(starts, member->name, json_string(status.postmaster_start_time));
     }
     return starts;
 }

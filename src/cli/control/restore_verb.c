@@ -14,6 +14,7 @@
 #include "pgquorum/agent/job_results.h"
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/agent/procedures/procedure_data.h"
+#include "pgquorum/api/findings.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/file_head.h"
@@ -152,11 +153,11 @@ static void explain_caveat(const struct restore *r)
 
 bool keeper_is_lost(const struct cli *cli, const struct cluster *c)
 {
-    json_auto_t *answer = cli_get_json(cli, c->base, "/findings");
+    document_auto struct api_findings answer = api_findings_take(cli_get_json(cli, c->base, "/findings"));
 
-    EACH_ITEM(json_object_get(answer, "findings"), row) {
-        if (member_is(row, "code", "restore_keeper_lost") || member_is(row, "code", "upgrade_keeper_lost")) {
-            cli_say(cli, "%s.", member_text(row, "what"));
+    EACH_OF(answer.findings, answer.findings_nr, row) {
+        if (same_text(row->code, "restore_keeper_lost") || same_text(row->code, "upgrade_keeper_lost")) {
+            cli_say(cli, "%s.", row->what);
             return true;
         }
     }

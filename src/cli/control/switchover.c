@@ -3,6 +3,7 @@
 #include "cli/internal.h"
 #include "cli/wait.h"
 #include "pgquorum/agent/procedures/procedure.h"
+#include "pgquorum/api/explanation.h"
 #include "restarted.h"
 
 #include <string.h>
@@ -120,18 +121,18 @@ static int order_candidate(const struct cli *cli, const struct cluster *c, struc
 /* Warns unless the cluster confirms that the candidate has every acknowledged commit. Returns whether it warned. */
 static bool warn_of_data_loss(const struct cli *cli, const struct cluster *c, const struct order *o)
 {
-    json_auto_t *explained = cli_get_json(cli, c->base, "/explain");
-    const json_t *row = json_find_named(json_object_get(explained, "members"), o->candidate);
+    document_auto struct api_explanation explained = api_explanation_take(cli_get_json(cli, c->base, "/explain"));
+    const struct api_prospect *row = FIND_NAMED(explained.members, explained.members_nr, o->candidate);
     const struct api_member *candidate = cluster_member(c, o->candidate);
     int64_t lag = candidate != NULL ? candidate->lag.value : 0;
-    bool risk = !json_is_true(json_object_get(row, "has_all_commits"));
+    bool risk = row == NULL || !row->has_all_commits.value;
 
     if (risk)
         cli_say_warning(cli, "%s may lack acknowledged commits, and a failover can lose them.", o->candidate);
     if (risk && lag > 0)
         cli_say(cli, "It is %lld bytes behind the leader's last known position.", (long long)lag);
-    if (risk && member_text(row, "obstacle")[0] != '\0')
-        cli_say(cli, "It would not be promoted automatically: %s.", member_text(row, "obstacle"));
+    if (risk && row != NULL && row->obstacle[0] != '\0')
+        cli_say(cli, "It would not be promoted automatically: %s.", row->obstacle);
     return risk;
 }
 
@@ -167,10 +168,9 @@ static int order_data_loss(const struct cli *cli, const struct cluster *c, const
 
 static void announce_wait(const struct cli *cli, const struct cluster *c)
 {
-    json_auto_t *explained = cli_get_json(cli, c->base, "/explain");
-    const json_t *replication = json_object_get(explained, "replication");
+    document_auto struct api_explanation explained = api_explanation_take(cli_get_json(cli, c->base, "/explain"));
 
-    if (member_flag(replication, "needs_standby") && member_count(replication, "streaming") == 1) {
+    if (explained.replication.needs_standby && explained.replication.streaming == 1) {
         cli_say(cli, COMMITS_WAIT, member_name(cluster_leader(c)));
         result_warn(cli, COMMITS_WAIT, member_name(cluster_leader(c)));
     }

@@ -239,10 +239,10 @@ static int check_arguments(struct setup *s, const struct subcommand *chosen)
 
 static int need_release(struct setup *s)
 {
-    json_auto_t *status = setup_get(s, "/patroni");
+    document_auto struct api_status status = api_status_take(setup_get(s, "/patroni"));
     char errmsg[ERRMSG_LEN];
 
-    return status_release_refused(status, errmsg) ? setup_fail(s, SETUP_FAILED, "%s", errmsg) : 0;
+    return status_release_refused(&status, errmsg) ? setup_fail(s, SETUP_FAILED, "%s", errmsg) : 0;
 }
 
 static int run_subcommand(struct setup *s)

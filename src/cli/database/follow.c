@@ -11,6 +11,7 @@
 #include "cli/wait.h"
 #include "os/blocking_sql.h"
 #include "os/clock.h"
+#include "pgquorum/api/findings.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
@@ -49,10 +50,10 @@ static void say_cancel(const struct import *im, const char *before)
 
 static bool agents_know_it(struct import *im)
 {
-    json_auto_t *report = setup_get(im->setup, "/findings");
+    document_auto struct api_findings report = api_findings_take(setup_get(im->setup, "/findings"));
 
-    EACH_ITEM(json_object_get(report, "findings"), finding) {
-        if (member_is(finding, "code", "import_running") && member_is(finding, "subject", im->name))
+    EACH_OF(report.findings, report.findings_nr, finding) {
+        if (same_text(finding->code, "import_running") && same_text(finding->subject, im->name))
             return true;
     }
     return false;

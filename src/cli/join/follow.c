@@ -1,6 +1,7 @@
 /* The last step of `join TOKEN` polls the new node's REST API and prints its progress: admission, the base backup,
  * streaming and the vote. It then reports how many failures the cluster tolerates, and what it still lacks. */
 #include "joiner.h"
+#include "pgquorum/api/findings.h"
 #include "progress.h"
 
 #include "cli/client/connection.h"
@@ -229,24 +230,21 @@ int join_follow(struct setup *setup)
     return setup_wait(setup, look, &(struct join_progress){.timeout_s = setup->timeout_s});
 }
 
-static bool has_finding(const json_t *report, const char *code)
+static bool has_finding(const struct api_findings *report, const char *code)
 {
-    EACH_ITEM(json_object_get(report, "findings"), finding) {
-        if (member_is(finding, "code", code))
-            return true;
-    }
-    return false;
+    return ANY_OF(report->findings, report->findings_nr, finding, same_text(finding->code, code));
 }
 
 /* A new member has no findings about the cluster until it has read the Raft log. */
-static json_t *informed_findings(const struct setup *setup)
+static struct api_findings informed_findings(const struct setup *setup)
 {
     struct wait wait = wait_begin(setup->cli, NULL, INFORMED_MS, INFORMED_POLL_MS);
-    json_t *report = NULL;
+    struct api_findings report = {0};
 
     do {
-        json_replace(&report, setup_get(setup, "/findings"));
-    } while ((report == NULL || has_finding(report, "catching_up") || has_finding(report, "no_majority")) &&
+        json_document_close(&report);
+        report = api_findings_take(setup_get(setup, "/findings"));
+    } while ((!report.present || has_finding(&report, "catching_up") || has_finding(&report, "no_majority")) &&
              wait_again(&wait));
     return report;
 }
@@ -254,9 +252,9 @@ static json_t *informed_findings(const struct setup *setup)
 void join_say_next_steps(const struct setup *setup)
 {
     cluster_auto c = {.api = api_cluster_take(setup_get(setup, "/cluster"))};
-    json_auto_t *report = informed_findings(setup);
-    bool lacks_address = cluster_vips_nr(&c) == 0, lacks_backups = has_finding(report, "no_backups");
-    bool lacks_notifications = has_finding(report, "no_notifications");
+    document_auto struct api_findings report = informed_findings(setup);
+    bool lacks_address = cluster_vips_nr(&c) == 0, lacks_backups = has_finding(&report, "no_backups");
+    bool lacks_notifications = has_finding(&report, "no_notifications");
 
     if (lacks_address || lacks_backups || lacks_notifications)
         setup_say(setup, "\nBefore production, on a database host:");

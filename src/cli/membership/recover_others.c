@@ -1,3 +1,4 @@
+#include "pgquorum/api/explanation.h"
 #include "recover.h"
 
 #include "cli/client/foreign.h"
@@ -46,27 +47,25 @@ void others_list(struct recover *r)
 }
 
 /* For a member that has not reported the end of its WAL: it is still reading, or has other data. */
-static void take_position(struct other *other, const json_t *status)
+static void take_position(struct other *other, const struct api_status *status)
 {
-    const json_t *xlog = json_object_get(status, "xlog"), *from = status;
+    const struct api_xlog *xlog = &status->xlog;
+    const struct api_data *data = &status->pgquorum.data;
     struct ha_peer *p = &other->candidate.peer;
 
-    p->lsn = member_count(xlog, member_count(xlog, "location") != 0 ? "location" : "received_location");
-    if (p->lsn < member_count(xlog, "replayed_location")) /* from its own pg_wal, or the archive */
-        p->lsn = member_count(xlog, "replayed_location");
+    p->lsn = (uint64_t)(xlog->location.value != 0 ? xlog->location.value : xlog->received_location.value);
+    if (p->lsn < (uint64_t)xlog->replayed_location.value) /* from its own pg_wal, or the archive */
+        p->lsn = (uint64_t)xlog->replayed_location.value;
+    p->timeline = (uint32_t)status->timeline;
     other->exact = p->lsn != 0;
     if (p->lsn == 0) { /* its PostgreSQL does not run */
-        const json_t *data = json_object_get(json_object_get(status, "pgquorum"), "data");
-        const json_t *end = json_object_get(data, "wal_end");
-
-        other->exact = member_count(end, "location") != 0;
-        from = other->exact ? end : data;
-        p->lsn = member_count(from, "location");
+        other->exact = data->wal_end.location != 0;
+        p->lsn = other->exact ? data->wal_end.location : data->location;
+        p->timeline = (uint32_t)(other->exact ? data->wal_end.timeline : data->timeline);
     }
-    p->timeline = (uint32_t)member_count(from, "timeline");
 }
 
-static void guess_candidate(const struct recover *r, struct other *other, const json_t *status)
+static void guess_candidate(const struct recover *r, struct other *other, const struct api_status *status)
 {
     const struct state *state = &r->replay->state;
     struct takeover_candidate *c = &other->candidate;
@@ -75,51 +74,41 @@ static void guess_candidate(const struct recover *r, struct other *other, const 
     c->peer.away = sites_differ(site_of(state, other->name), sites_home(state));
     c->has_data = c->peer.lsn != 0;
     c->last_primary = strcmp(other->name, state->lock.holder) == 0;
-    if (member_flag(json_object_get(status, "tags"), "nofailover"))
+    if (status->tags.nofailover)
         snprintf(c->obstacle, sizeof(c->obstacle), "%s", obstacle_text(OBSTACLE_NOFAILOVER));
-    snprintf(other->last_commit, NAME_LEN, "%s", member_text(json_object_get(status, "xlog"), "replayed_timestamp"));
+    snprintf(other->last_commit, NAME_LEN, "%s", status->xlog.replayed_timestamp);
 }
 
-static void take_candidate(const struct recover *r, struct other *other, const json_t *status, const json_t *takeover)
+static void take_candidate(const struct recover *r, struct other *other, const struct api_status *status,
+                           const struct api_takeover *takeover)
 {
-    const json_t *self = json_object_get(takeover, "self");
-
-    snprintf(other->last_commit, NAME_LEN, "%s", member_text(takeover, "last_commit"));
-    snprintf(other->last_primary, NAME_LEN, "%s", member_text(takeover, "last_primary"));
-    snprintf(other->needs_recover, NAME_LEN, "%s", member_text(takeover, "needs_recover"));
-    other->inspecting = member_flag(takeover, "inspecting");
-    takeover_candidate_parse(self, &other->candidate);
+    snprintf(other->last_commit, NAME_LEN, "%s", takeover->last_commit);
+    snprintf(other->last_primary, NAME_LEN, "%s", takeover->last_primary);
+    snprintf(other->needs_recover, NAME_LEN, "%s", takeover->needs_recover);
+    other->inspecting = takeover->inspecting;
+    takeover_candidate_parse(&takeover->self, &other->candidate);
     other->exact = other->candidate.peer.lsn != 0;
     if (!other->exact)
         take_position(other, status);
-    if (self == NULL) /* its Raft directory is new */
+    if (!takeover->self.present) /* its Raft directory is new */
         guess_candidate(r, other, status);
 }
 
-static void take_status(struct other *other, const json_t *status)
+static void take_status(struct other *other, const struct api_status *status)
 {
-    const json_t *xlog = json_object_get(status, "xlog"), *own = json_object_get(status, "pgquorum"), *from;
-
-    snprintf(other->version, NAME_LEN, "%s", member_text(own, "version"));
-    other->writable = member_is(status, "role", "primary");
-    other->follows = xlog != NULL && !member_flag(json_object_get(status, "tags"), "nostream");
-    other->contact_s = member_count(status, "dcs_last_seen");
-    other->floor = (uint32_t)member_count(own, "timeline_floor");
-    other->system_id = strtoull(member_text(status, "database_system_identifier"), NULL, 10);
-    from = json_object_get(own, "superseded");
-    other->superseded_id = strtoull(member_text(from, "system_identifier"), NULL, 10);
-    other->superseded_index = member_count(from, "index");
+    snprintf(other->version, NAME_LEN, "%s", status->pgquorum.version);
+    other->writable = status->role == API_PRIMARY;
+    other->follows = status->xlog.present && !status->tags.nostream;
+    other->contact_s = status->dcs_last_seen;
+    other->floor = (uint32_t)status->pgquorum.timeline_floor;
+    other->system_id = status->database_system_identifier;
+    other->superseded_id = status->pgquorum.superseded.system_identifier;
+    other->superseded_index = status->pgquorum.superseded.index;
 }
 
 static json_t *answer_of(struct http_call *call)
 {
     return call->err == 0 ? json_loads(buf_cstr(&call->answer), 0, NULL) : NULL;
-}
-
-/* Not the proxy that its address led to, nor what runs there now. */
-static bool is_pgquorum(const json_t *document)
-{
-    return json_is_array(json_object_get(document, "members")) || json_is_object(json_object_get(document, "pgquorum"));
 }
 
 /* Somebody who is not understood, or who hangs up (on one without a client certificate, say), is somebody. */
@@ -174,11 +163,13 @@ enum { PATHS = sizeof(paths) / sizeof(paths[0]) };
 static void take_answers(struct recover *r, struct other *other, struct http_call calls[PATHS])
 {
     document_auto struct api_cluster cluster = api_cluster_take(answer_of(&calls[0]));
-    json_auto_t *status = answer_of(&calls[1]), *explained = answer_of(&calls[2]);
-    bool has_cluster = cluster.members != NULL;
+    document_auto struct api_status status = api_status_take(answer_of(&calls[1]));
+    document_auto struct api_explanation explained = api_explanation_take(answer_of(&calls[2]));
+    /* These are of pgquorum: not of a proxy that the address led to, nor of what runs there now. */
+    bool has_cluster = cluster.members != NULL, has_status = status.pgquorum.present;
     int err = calls[0].err;
 
-    other->answers = has_cluster || is_pgquorum(status);
+    other->answers = has_cluster || has_status;
     /* Where nobody is known to listen, nobody was asked. */
     if (!other->answers && other->base[0] != '\0' && err != 0 && may_be_there(&calls[0]))
         errmsg_set(other->doubt, "%s", calls[0].errmsg[0] != 0 ? calls[0].errmsg : err_text(err));
@@ -192,13 +183,13 @@ static void take_answers(struct recover *r, struct other *other, struct http_cal
         other->doubt[0] = '\0';
     }
     /* Half an answer would read as "no majority" or as "no data". */
-    if (other->answers && !(has_cluster && is_pgquorum(status)))
+    if (other->answers && !(has_cluster && has_status))
         errmsg_set(other->doubt, "it did not answer %s", paths[has_cluster]);
-    else if (other->answers && !is_pgquorum(explained))
+    else if (other->answers && explained.members == NULL)
         errmsg_set(other->doubt, "it did not answer %s", paths[2]);
-    if (other->answers && is_pgquorum(status)) {
-        take_status(other, status);
-        take_candidate(r, other, status, json_object_get(explained, "takeover"));
+    if (other->answers && has_status) {
+        take_status(other, &status);
+        take_candidate(r, other, &status, &explained.takeover);
     }
 }
 

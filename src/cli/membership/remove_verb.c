@@ -1,6 +1,7 @@
 #include "cli/client/outdated.h"
 #include "cli/client/request.h"
 #include "cli/internal.h"
+#include "pgquorum/api/explanation.h"
 #include "pgquorum/config/backup.h"
 
 #include <string.h>
@@ -58,11 +59,11 @@ static int no_member(const struct cli *cli, const struct cluster *c, const char 
 
 static void say_commits(const struct cli *cli, const struct cluster *c, const char *name)
 {
-    json_auto_t *explained = cli_get_json(cli, c->base, "/explain");
-    const char *effect = member_text(json_find_named(json_object_get(explained, "members"), name), "if_removed");
+    document_auto struct api_explanation explained = api_explanation_take(cli_get_json(cli, c->base, "/explain"));
+    const struct api_prospect *row = FIND_NAMED(explained.members, explained.members_nr, name);
 
-    if (effect[0] != '\0')
-        cli_say(cli, "Without %s, %s.", name, effect);
+    if (row != NULL && row->if_removed[0] != '\0')
+        cli_say(cli, "Without %s, %s.", name, row->if_removed);
 }
 
 static int remove_confirmed(const struct cli *cli, const struct cluster *c, const char *name)

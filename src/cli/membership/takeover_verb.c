@@ -184,13 +184,14 @@ static int request(const struct recover *r, const struct other *best, bool dry_r
 static const char *awaited(const struct recover *r, const struct cluster *c, const struct other *chosen)
 {
     const struct api_member *leader = c->api.quorum.value ? cluster_leader(c) : NULL;
-    json_auto_t *primary = leader != NULL ? member_get_json(r->cli, leader, "/primary") : NULL;
+    document_auto struct api_status primary =
+        api_status_take(leader != NULL ? member_get_json(r->cli, leader, "/primary") : NULL);
 
-    if (primary == NULL)
+    if (!primary.present)
         return chosen->name;
     EACH_OF(r->others, r->others_nr, other) {
         const struct api_member *row = cluster_member(c, other->name);
-        bool streams = member_in_state(row, API_STREAMING) && row->timeline == member_count(primary, "timeline");
+        bool streams = member_in_state(row, API_STREAMING) && row->timeline == primary.timeline;
         bool keeps_commits = row != NULL && same_text(row->reason_code, "commits_kept");
 
         if (other->answers && other->follows && row != leader && !keeps_commits && !streams)

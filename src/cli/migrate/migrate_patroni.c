@@ -35,13 +35,13 @@ static json_t *ask(struct migration *m, const char *base, const char *path)
 
 static bool check_identity(struct migration *m, const char *base)
 {
-    json_auto_t *status = ask(m, base, "/patroni");
-    const char *scope = member_text(json_object_get(status, "patroni"), "scope");
-    const char *site = member_text(status, "site"), *own_site = m->cli->config->site;
+    document_auto struct api_status status = api_status_take(ask(m, base, "/patroni"));
+    const char *scope = status.patroni.scope;
+    const char *site = status.site, *own_site = m->cli->config->site;
 
-    if (status == NULL)
+    if (!status.present)
         return false;
-    if (json_object_get(status, "pgquorum") != NULL) {
+    if (status.pgquorum.present) {
         finding_error(&m->findings, "pgquorum already runs at %s", base);
     } else if (strcmp(scope, m->cli->config->scope) != 0) {
         finding_error(&m->findings, "%s serves the cluster '%s', but the file is for '%s'", base, scope,

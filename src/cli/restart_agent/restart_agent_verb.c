@@ -9,6 +9,7 @@
 #include "cli/container/container.h"
 #include "cli/internal.h"
 #include "cli/wait.h"
+#include "pgquorum/api/explanation.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
@@ -48,28 +49,25 @@ static struct report ask_at(const struct restart *r, const char *url, const char
 {
     call_auto call = {.url = url, .socket_dir = socket_dir};
     struct report report = {0};
-    json_auto_t *status = NULL;
-    const json_t *ours;
+    document_auto struct api_status status = {0};
+    const struct api_agent *ours = &status.pgquorum;
 
     http_client_run(r->cli->http, &call, 1, ANSWER_MS, NULL, NULL);
     if (call.err == 0)
-        status = json_loads(buf_cstr(&call.answer), 0, NULL);
-    ours = json_object_get(status, "pgquorum");
-    if (ours != NULL) {
-        json_int_t ttl_ms = json_integer_value(json_object_get(ours, "fractional_ttl_ms"));
+        status = api_status_take(json_loads(buf_cstr(&call.answer), 0, NULL));
+    if (ours->present) {
+        uint64_t ttl_ms = ours->fractional_ttl_ms;
 
-        report.short_lease = ttl_ms != 0 && ttl_ms < 1000 && !member_flag(status, "pause");
+        report.short_lease = ttl_ms != 0 && ttl_ms < 1000 && !status.pause;
         report.answered = true;
         report.holds_lock = call.status == 200;
-        report.is_primary = member_is(status, "role", pg_role_text(ROLE_PRIMARY)) ||
-                            member_is(status, "role", pg_role_text(ROLE_STANDBY_LEADER));
-        report.sees_leader = !member_flag(status, "cluster_unlocked");
-        report.failsafe = member_flag(status, "failsafe_mode_is_active");
-        report.epoch = json_integer_value(json_object_get(ours, "epoch"));
-        snprintf(report.version, sizeof(report.version), "%s", member_text(ours, "version"));
-        snprintf(report.task, sizeof(report.task), "%s", member_text(ours, "task"));
-        snprintf(report.server_started, sizeof(report.server_started), "%s",
-                 member_text(status, "postmaster_start_time"));
+        report.is_primary = status.role == API_PRIMARY || status.role == API_STANDBY_LEADER;
+        report.sees_leader = !status.cluster_unlocked;
+        report.failsafe = status.failsafe_mode_is_active;
+        report.epoch = (int64_t)ours->epoch;
+        snprintf(report.version, sizeof(report.version), "%s", ours->version);
+        snprintf(report.task, sizeof(report.task), "%s", ours->task);
+        snprintf(report.server_started, sizeof(report.server_started), "%s", status.postmaster_start_time);
     }
     return report;
 }
@@ -175,10 +173,10 @@ static void wait_for_voters(const struct restart *r)
     bool announced = false;
 
     do {
-        json_auto_t *explained = cli_get_json(r->cli, r->base, "/explain");
-        const json_t *voters = json_object_get(explained, "voters");
+        document_auto struct api_explanation explained =
+            api_explanation_take(cli_get_json(r->cli, r->base, "/explain"));
 
-        if (member_count(voters, "reachable") == member_count(voters, "all"))
+        if (explained.voters.reachable == explained.voters.all)
             return;
         if (!announced)
             cli_say(r->cli, "Waiting up to %d s for another voter, which is down", VOTERS_MS / 1000);

@@ -98,13 +98,14 @@ static bool admits_standby(const struct setup *s, const struct api_member *leade
 
 static int check_writable(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN])
 {
-    json_auto_t *node = setup_get(s, "/patroni"), *state = setup_get(s, "/state");
+    document_auto struct api_status node = api_status_take(setup_get(s, "/patroni"));
+    json_auto_t *state = setup_get(s, "/state");
     document_auto struct api_cluster cluster = api_cluster_take(setup_get(s, "/cluster"));
     const struct api_member *leader = running_leader(&cluster);
     size_t *members = ctx;
     bool ready;
 
-    snprintf(progress, CLI_TEXT_LEN, "%s", member_text(json_object_get(node, "pgquorum"), "reason"));
+    snprintf(progress, CLI_TEXT_LEN, "%s", node.pgquorum.reason);
     ready = leader != NULL && cluster.quorum.value && member_text(state, "initialize")[0] != '\0' &&
             admits_standby(s, leader, progress);
     *members = cluster.members_nr;

@@ -325,9 +325,9 @@ static int check_login(struct setup *s, void *ctx, char progress[CLI_TEXT_LEN])
 {
     const struct config *config = s->cli->config;
     const struct config_role *role = &config->postgresql.replication;
-    json_auto_t *node = setup_get(s, "/patroni");
-    const json_t *pooler = json_array_get(json_object_get(json_object_get(node, "pgquorum"), "pgbouncer"), 0);
-    bool active = member_is(pooler, "state", "active") && json_object_get(pooler, "error") == NULL;
+    document_auto struct api_status node = api_status_take(setup_get(s, "/patroni"));
+    const struct api_pooler *pooler = node.pgquorum.pgbouncer;
+    bool active = node.pgquorum.pgbouncer_nr > 0 && pooler_is_active(pooler) && pooler->error[0] == '\0';
     struct login login = {.role = role, .host = s->address, .port = config->pgbouncer.port, .server = SERVER_POOLER};
     conn_auto *conn = NULL;
     unsigned *failures = ctx;

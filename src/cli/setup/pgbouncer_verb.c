@@ -66,7 +66,7 @@ static int reload_agent(struct setup *s)
 static int run(struct setup *s)
 {
     const struct config_pgbouncer *section;
-    json_auto_t *node = NULL;
+    document_auto struct api_status node = {0};
     char errmsg[ERRMSG_LEN];
     int rv;
 
@@ -76,11 +76,11 @@ static int run(struct setup *s)
         return setup_fail(s, SETUP_FAILED, CLI_NO_CLUSTER);
     if (s->witness)
         return setup_fail(s, SETUP_FAILED, "%s is not the file of a database host; run this command on one", s->file);
-    node = setup_get(s, "/patroni");
-    s->running = node != NULL;
+    node = api_status_take(setup_get(s, "/patroni"));
+    s->running = node.present;
     if (!s->running)
         return setup_fail(s, SETUP_FAILED, "PostgreSQL or its agent does not run on this host; see `pgquorum list`");
-    if (status_release_refused(node, errmsg))
+    if (status_release_refused(&node, errmsg))
         return setup_fail(s, SETUP_FAILED, "%s", errmsg);
     section = &s->cli->config->pgbouncer;
     if (section->configured && !section->manage_access) {

@@ -31,23 +31,28 @@ struct doctor {
     char certificate[ERRMSG_LEN]; /* why this host has refused that of the node that it asked last; "" it has not */
 };
 
-static bool is_about(const json_t *entry, const char *member)
+static bool is_about(const char *subject, const char *member)
 {
-    return member == NULL || strcmp(member_text(entry, "member"), member) == 0;
+    return member == NULL || strcmp(subject, member) == 0;
+}
+
+static struct api_passed passed_at(const struct judgement *j, size_t i)
+{
+    return api_passed_of(NULL, json_array_get(j->passed, i));
 }
 
 static void forget_passed(struct judgement *j, const char *member)
 {
     for (size_t i = json_array_size(j->passed); i > 0; i--) {
-        if (member_is(json_array_get(j->passed, i - 1), "member", member))
+        if (same_text(passed_at(j, i - 1).member, member))
             json_array_remove(j->passed, i - 1);
     }
 }
 
 static bool has_passed(const struct judgement *j, const char *what)
 {
-    EACH_ITEM(j->passed, entry) {
-        if (member_is(entry, "what", what))
+    for (size_t i = 0; i < json_array_size(j->passed); i++) {
+        if (same_text(passed_at(j, i).what, what))
             return true;
     }
     return false;
@@ -55,19 +60,19 @@ static bool has_passed(const struct judgement *j, const char *what)
 
 /* Takes what the answer says about `member`, or everything if that is NULL. A member's own list of passed checks
  * replaces what another node has heard of them. */
-static void take_answer(struct judgement *j, const json_t *answer, const char *member)
+static void take_answer(struct judgement *j, const struct api_findings *answer, const char *member)
 {
     unsigned known_nr = j->nr;
 
-    EACH_ITEM(json_object_get(answer, "findings"), entry) {
-        if (is_about(entry, member))
+    EACH_OF(answer->findings, answer->findings_nr, entry) {
+        if (is_about(entry->member, member))
             finding_import(j, entry, known_nr);
     }
     if (member != NULL && member[0] != '\0')
         forget_passed(j, member);
-    EACH_ITEM(json_object_get(answer, "passed"), entry) {
-        if (is_about(entry, member) && !has_passed(j, member_text(entry, "what")))
-            judgement_pass(j, json_string_value(json_object_get(entry, "member")), "%s", member_text(entry, "what"));
+    EACH_OF(answer->passed, answer->passed_nr, entry) {
+        if (is_about(entry->member, member) && !has_passed(j, entry->what))
+            judgement_pass(j, entry->member, "%s", entry->what);
     }
 }
 
@@ -76,7 +81,7 @@ static int ask_node(struct doctor *d, const char *base, unsigned timeout_ms, boo
 {
     call_auto call = {.by_network = true};
     int status = cli_call(d->cli, base, "GET", "/findings", NULL, timeout_ms, &call) ? call.status : 0;
-    json_auto_t *answer = NULL;
+    document_auto struct api_findings answer = {0};
 
     snprintf(d->certificate, sizeof(d->certificate), "%s", call.err == ERR_AUTH ? call.errmsg : "");
     if (call.err == ERR_AUTH) { /* this host's agent answers at its socket, and may know the cause */
@@ -84,9 +89,9 @@ static int ask_node(struct doctor *d, const char *base, unsigned timeout_ms, boo
         call = (struct http_call){0};
         status = cli_call(d->cli, base, "GET", "/findings", NULL, timeout_ms, &call) ? call.status : 0;
     }
-    answer = status == 200 ? json_loads(buf_cstr(&call.answer), 0, NULL) : NULL;
-    *ret_taken = json_is_array(json_object_get(answer, "findings"));
-    take_answer(&d->judgement, answer, d->judged ? member_text(answer, "node") : NULL);
+    answer = api_findings_take(status == 200 ? json_loads(buf_cstr(&call.answer), 0, NULL) : NULL);
+    *ret_taken = answer.findings != NULL;
+    take_answer(&d->judgement, &answer, d->judged ? answer.node : NULL);
     return status;
 }
 
@@ -199,7 +204,7 @@ static void print_pretty(const struct cli *cli, const struct judgement *j)
         cli_say(cli, "       -> %s\n          %s: %s", f->advice, f->code, f->runbook);
     }
     for (size_t i = 0; i < json_array_size(j->passed); i++)
-        print_line(cli, "ok", "32", member_text(json_array_get(j->passed, i), "what"));
+        print_line(cli, "ok", "32", passed_at(j, i).what);
 }
 
 static void print_table(const struct cli *cli, const struct judgement *j, enum format format)
@@ -212,7 +217,7 @@ static void print_table(const struct cli *cli, const struct judgement *j, enum f
         json_array_append_new(rows, json_pack("[s,s,s,s,s?,s]", finding_level_name(f->level), f->what, f->advice, f->code,
                                               f->member[0] != '\0' ? f->member : NULL, f->runbook));
     for (size_t i = 0; i < json_array_size(j->passed); i++)
-        json_array_append_new(rows, json_pack("[s,s,n,n,n,n]", "ok", member_text(json_array_get(j->passed, i), "what")));
+        json_array_append_new(rows, json_pack("[s,s,n,n,n,n]", "ok", passed_at(j, i).what));
     table_print(cli->io.out, format, NULL, columns, sizeof(columns) / sizeof(columns[0]), rows);
 }
 

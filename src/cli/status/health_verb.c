@@ -51,7 +51,7 @@ static void ask(const struct cli *cli, const char *path, unsigned timeout_ms, st
 static void say_no(const struct cli *cli, const struct check *check, struct http_call *call)
 {
     const char *text = buf_cstr(&call->answer);
-    json_auto_t *status = json_loads(text, 0, NULL);
+    document_auto struct api_status status = api_status_take(json_loads(text, 0, NULL));
 
     if (call->err != 0 && cli->config_file == NULL && cli_has_no_cluster(cli)) {
         cli_say(cli, "no: " CLI_NO_CLUSTER);
@@ -60,9 +60,9 @@ static void say_no(const struct cli *cli, const struct check *check, struct http
     } else if (call->status != 503) {
         cli_say(cli, "no: the answer has status %d", call->status);
     } else if (check->no == NULL) {
-        cli_say(cli, "no: its role is %s and its state is %s: %s", member_text(status, "role"),
-                member_text(status, "state"), member_text(json_object_get(status, "pgquorum"), "reason"));
-    } else if (status != NULL || text[0] == '\0') {
+        cli_say(cli, "no: its role is %s and its state is %s: %s", status.role_text, status.state_text,
+                status.pgquorum.reason);
+    } else if (status.present || text[0] == '\0') {
         cli_say(cli, "no: %s", check->no);
     } else {
         cli_say(cli, "no: %.*s", (int)strcspn(text, "\n"), text);

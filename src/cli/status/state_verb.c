@@ -54,7 +54,7 @@ static void version_print(const struct cli *cli, const struct api_member *member
     const char *name = member->name;
     call_auto call = {0};
     char base[URL_LEN], postgres[48] = "", why[NAME_LEN];
-    json_auto_t *status = NULL;
+    document_auto struct api_status status = {0};
     const char *version, *own;
     bool is_own;
     int number;
@@ -63,11 +63,10 @@ static void version_print(const struct cli *cli, const struct api_member *member
         version_failed(cli, name, "it has no api_url");
         return;
     }
-    if (cli_call(cli, base, "GET", "/patroni", NULL, CLI_CALL_MS / 5, &call))
-        status = json_loads(buf_cstr(&call.answer), 0, NULL);
-    version = member_text(json_object_get(status, "patroni"), "version");
-    own = member_text(json_object_get(status, "pgquorum"), "version");
-    number = (int)json_integer_value(json_object_get(status, "server_version"));
+    status = cli_get_status(cli, base, CLI_CALL_MS / 5, &call);
+    version = status.patroni.version;
+    own = status.pgquorum.version;
+    number = (int)status.server_version.value;
     if (number >= 100000)
         snprintf(postgres, sizeof(postgres), "%d.%d", number / 10000, number % 10000);
     else if (number > 0)

@@ -7,6 +7,7 @@
 #include "pgquorum/agent/findings/judge.h"
 #include "pgquorum/agent/forecast.h"
 #include "pgquorum/agent/remedy.h"
+#include "pgquorum/api/findings.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/raft/dcs.h"
@@ -66,29 +67,37 @@ static bool judge_now(struct http *h, bool regular, struct judgement *ret, struc
     return !ret->failed;
 }
 
-static json_t *banner_json(const struct banner *banner)
+static json_t *findings_json(const struct http *h, const struct judgement *j, const struct headlines *head)
 {
-    return json_pack("{s:s, s:s, s:s*, s:s}", "level", banner->level, "title", banner->title, "outage", banner->outage,
-                     "text", banner->text);
+    const struct banner *banner = &head->banner;
+    document_auto struct api_findings answer = {
+        .present = true,
+        .verdict = judgement_level(j) > FINDING_NOTE ? finding_level_name(judgement_level(j)) : "ok",
+        .summary = head->summary,
+        .banner = {.present = true,
+                   .level = banner->level,
+                   .title = banner->title,
+                   .outage = banner->outage,
+                   .text = banner->text},
+        .node = h->config->name};
+    struct api_finding *list = json_pool_array(&answer.pool, j->nr, sizeof(*list));
+    const json_t *passed = j->passed != NULL ? j->passed : json_pool_keep(&answer.pool, json_array());
+
+    if (list == NULL)
+        return NULL;
+    answer.findings = list;
+    EACH_OF(j->list, j->nr, f)
+        list[answer.findings_nr++] = finding_document(f);
+    answer.passed = api_passed_list(&answer.pool, passed, &answer.passed_nr);
+    return api_findings_json(&answer);
 }
 
 void api_findings(struct http_request *r)
 {
     struct headlines head;
     judgement_auto j = {0};
-    json_t *document = NULL;
 
-    if (judge_now(r->http, false, &j, &head)) {
-        const char *verdict = judgement_level(&j) > FINDING_NOTE ? finding_level_name(judgement_level(&j)) : "ok";
-        json_t *list = json_array();
-
-        for (unsigned i = 0; i < j.nr; i++)
-            json_array_append_new(list, finding_json_quoted(&j.list[i]));
-        document = json_pack("{s:s, s:s, s:o, s:s, s:o, s:o}", "verdict", verdict, "summary", head.summary, "banner",
-                             banner_json(&head.banner), "node", r->http->config->name, "findings", list, "passed",
-                             j.passed != NULL ? json_incref(j.passed) : json_array());
-    }
-    reply_json(r, 200, NULL, document);
+    reply_json(r, 200, NULL, judge_now(r->http, false, &j, &head) ? findings_json(r->http, &j, &head) : NULL);
 }
 
 void api_verdict(struct http_request *r)

@@ -226,7 +226,7 @@ static void cluster_refusals(struct http *h, struct api_cluster *cluster)
     char waiting[REASON_LEN];
 
     dcs_waiting(agent_dcs(h->agent), waiting, sizeof waiting);
-    cluster->waiting = json_pool_text(&cluster->pool, json_string(waiting));
+    cluster->waiting = json_pool_copy(&cluster->pool, waiting);
     if (stranger != NULL)
         cluster->refused_caller = (struct api_refused_caller){
             .present = true, .name = stranger->name, .address = stranger->address, .refused = stranger->refusal};
@@ -288,7 +288,7 @@ json_t *cluster_document(const struct http_request *r)
     c.restore = restore_document(h, &c.pool);
     c.pause = agent_dynconf(h->agent)->pause;
     c.scheduled_switchover = scheduled_switchover(&c.pool, &agent_state(h->agent)->request);
-    c.quorum = (struct json_maybe){.known = true, .value = agent_quorum(h->agent)};
+    c.quorum = json_decided(agent_quorum(h->agent));
     c.age_ms = json_known((int64_t)agent_age_ms(h->agent));
     return api_cluster_json(&c);
 }

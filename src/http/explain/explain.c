@@ -281,71 +281,72 @@ static const char *if_removed(const struct forecast *f, const struct forecast_me
     return f->view.sync.needs_standby ? "commits are on one disk whenever the last standby is away" : NULL;
 }
 
-static json_t *explain_row(const struct forecast *f, const struct forecast_member *m)
+static struct api_prospect explain_row(struct json_pool *pool, const struct forecast *f, const struct forecast_member *m)
 {
     char text[EXPLAIN_LEN];
     enum obstacle obstacle = explain_obstacle(f, m, text);
-    json_t *row = json_object();
+    struct api_prospect row = {.present = true,
+                               .name = m->shown.name,
+                               .role = m->shown.role,
+                               .state = m->shown.state,
+                               .site = m->candidate.site,
+                               .if_removed = if_removed(f, m)};
 
-    json_add_text(row, "name", m->shown.name);
-    json_add_text(row, "role", api_role_text(m->shown.role));
-    json_add_text(row, "state", api_state_text(m->shown.state));
-    json_add_text(row, "site", m->candidate.site);
     if (m != forecast_holder(f)) {
-        json_add(row, "may_take_over", json_boolean(obstacle == OBSTACLE_NONE));
-        json_add_text(row, "obstacle", text);
-        json_add_text(row, "obstacle_code", obstacle != OBSTACLE_NONE ? obstacle_code(obstacle) : NULL);
-        json_add(row, "has_all_commits", json_boolean(forecast_has_all_commits(f, &m->candidate)));
-        json_add(row, "awaits_former_primary",
-                 json_boolean(obstacle == OBSTACLE_NONE && eligibility_would_await_primary(&f->view, &m->candidate)));
+        row.may_take_over = json_decided(obstacle == OBSTACLE_NONE);
+        row.obstacle = json_pool_copy(pool, text);
+        row.obstacle_code = obstacle != OBSTACLE_NONE ? obstacle_code(obstacle) : NULL;
+        row.has_all_commits = json_decided(forecast_has_all_commits(f, &m->candidate));
+        row.awaits_former_primary =
+            json_decided(obstacle == OBSTACLE_NONE && eligibility_would_await_primary(&f->view, &m->candidate));
     }
-    json_add_text(row, "if_removed", if_removed(f, m));
     if (m->shown.status != NULL)
-        json_add(row, "age_ms", json_integer((json_int_t)m->shown.age_ms));
+        row.age_ms = json_known((int64_t)m->shown.age_ms);
     if (!reachable(m))
         return row; /* it is lost already */
-    json_add_text(row, "reason", m->shown.status->reason);
-    json_add_text(row, "reason_code", m->shown.status->reason_code);
-    json_add_text(row, "query_error", m->shown.status->query_error);
-    json_add_nonzero(row, "query_age_ms", m->shown.status->query_age_ms);
+    row.reason = m->shown.status->reason;
+    row.reason_code = m->shown.status->reason_code;
+    row.query_error = m->shown.status->query_error;
+    row.query_age_ms = m->shown.status->query_age_ms;
     explain_loss(f, m, text);
-    json_add_text(row, "if_lost", text);
+    row.if_lost = json_pool_copy(pool, text);
     return row;
 }
 
-/* NULL until this node has read the cluster's configuration. */
-static json_t *replication_json(const struct forecast *f)
+/* Absent until this node has read the cluster's configuration. */
+static struct api_replication replication_document(const struct forecast *f)
 {
     static const char *const modes[] = {[SYNC_OFF] = "off", [SYNC_ON] = "on", [SYNC_QUORUM] = "quorum"};
     const struct dynconf *d = f->view.dynconf;
 
     if (f->view.cluster.config_version == 0 || d->provisional)
-        return NULL;
-    return json_pack("{s:s, s:b, s:b, s:i, s:i, s:i}", "synchronous_mode", modes[d->sync_mode], "strict",
-                     d->sync_strict, "needs_standby", f->view.sync.needs_standby, "streaming",
-                     (int)forecast_confirming(f, NULL), "standbys", f->view.sync.active ? (int)f->sync_standbys : 0,
-                     "confirmations", f->view.sync.active ? (int)f->sync_standbys - (int)f->view.sync.quorum : 0);
+        return (struct api_replication){0};
+    return (struct api_replication){
+        .present = true,
+        .synchronous_mode = modes[d->sync_mode],
+        .strict = d->sync_strict,
+        .needs_standby = f->view.sync.needs_standby,
+        .streaming = forecast_confirming(f, NULL),
+        .standbys = f->view.sync.active ? f->sync_standbys : 0,
+        .confirmations = json_known(f->view.sync.active ? (int)f->sync_standbys - (int)f->view.sync.quorum : 0)};
 }
 
-static json_t *takeover_json(const struct forecast *f)
+static struct api_takeover takeover_document(struct json_pool *pool, const struct forecast *f)
 {
     const struct forecast_member *self = FIRST_OF(f->members, f->members_nr, m, m->shown.self);
     const struct pg_facts *pg = f->view.pg;
     uint64_t commit_us = pg->wal_end_lsn != 0 ? pg->wal_end_commit_us : pg->replayed_us;
-    json_t *object = json_object();
+    struct api_takeover takeover = {.present = true, .needs_recover = f->needs_recover, .last_primary = f->last_primary};
     struct takeover_candidate c;
 
-    json_add(object, "candidate", forecast_takeover(f, NULL, &c) ? json_string(c.peer.name) : json_null());
-    json_add_text(object, "needs_recover", f->needs_recover);
-    json_add_text(object, "last_primary", f->last_primary);
-    json_add(object, "last_commit", commit_us != 0 ? json_time(commit_us, ' ') : NULL);
-    json_add_true(object, "inspecting",
-                  !f->view.config.witness && (pg->data == PG_DATA_UNKNOWN || pg->order == PG_ORDER_LOOK));
+    takeover.candidate = forecast_takeover(f, NULL, &c) ? json_pool_copy(pool, c.peer.name) : "";
+    takeover.last_commit = commit_us != 0 ? json_pool_text(pool, json_time(commit_us, ' ')) : NULL;
+    takeover.inspecting = !f->view.config.witness && (pg->data == PG_DATA_UNKNOWN || pg->order == PG_ORDER_LOOK);
     if (self != NULL) {
         takeover_candidate_of(f, self, &c);
-        json_add(object, "self", takeover_candidate_json(&c));
+        takeover.self = takeover_candidate_document(pool, &c);
     }
-    return object;
+    return takeover;
 }
 
 /* Of every role and database, for the dashboard's connection string. */
@@ -362,8 +363,9 @@ static bool logins_use_scram(const struct http *h)
 void api_explain(struct http_request *r)
 {
     struct forecast *f = forecast_new(r->http->agent);
-    document_auto struct api_cluster shown = {0};
-    json_t *answer, *rows;
+    document_auto struct api_explanation answer = {.present = true};
+    struct json_pool *pool = &answer.pool;
+    struct api_prospect rows[MEMBERS_MAX];
     char text[EXPLAIN_LEN];
     struct ha_peer next;
 
@@ -371,35 +373,30 @@ void api_explain(struct http_request *r)
         reply_error(r, 500, err_text(ERR_NOMEM));
         return;
     }
-    answer = json_object();
-    rows = json_array();
     explain_leader(f, text);
-    json_add_text(answer, "scope", r->http->config->scope);
-    json_add_text(answer, "node", r->http->config->name);
-    json_add(answer, "leader", f->view.lock.phase == LOCK_HELD ? json_string(f->view.lock.holder) : json_null());
-    json_add(answer, "leader_ready", json_boolean(forecast_leader_ready(f)));
-    json_add(answer, "successor", forecast_successor(f, &next) ? json_string(next.name) : json_null());
-    json_add_text(answer, "summary", text);
-    json_add(answer, "remedies", remedies_json(f));
-    json_add_text(answer, "reason", agent_reason(r->http->agent));
-    json_add_text(answer, "reason_code", reason_name(agent_reason_code(r->http->agent)));
-    json_add(answer, "voters", json_pack("{s:i, s:i, s:i}", "all", (int)f->voters, "reachable",
-                                         (int)f->voters_reachable, "needed", (int)f->voters_needed));
-    json_add(answer, "failures_tolerated", json_integer(forecast_failures_tolerated(f)));
-    json_add(answer, "replication", replication_json(f));
+    answer.scope = r->http->config->scope;
+    answer.node = r->http->config->name;
+    answer.leader = f->view.lock.phase == LOCK_HELD ? f->view.lock.holder : "";
+    answer.leader_ready = forecast_leader_ready(f);
+    answer.successor = forecast_successor(f, &next) ? next.name : "";
+    answer.summary = text;
+    answer.remedies = api_remedy_list(pool, json_pool_keep(pool, remedies_json(f)), &answer.remedies_nr);
+    answer.reason = agent_reason(r->http->agent);
+    answer.reason_code = reason_name(agent_reason_code(r->http->agent));
+    answer.voters = (struct api_voters){
+        .present = true, .all = f->voters, .reachable = f->voters_reachable, .needed = f->voters_needed};
+    answer.failures_tolerated = forecast_failures_tolerated(f);
+    answer.replication = replication_document(f);
     for (unsigned i = 0; i < f->members_nr; i++)
-        json_array_append_new(rows, explain_row(f, &f->members[i]));
-    json_add(answer, "members", rows);
-    json_add(answer, "scram_logins", json_boolean(logins_use_scram(r->http)));
-    json_add(answer, "takeover", takeover_json(f));
-    shown.sites = sites_document(&shown.pool, f, &shown.sites_nr);
-    if (shown.sites != NULL)
-        json_add(answer, "sites", json_array());
-    EACH_OF(shown.sites, shown.sites_nr, site)
-        json_array_append_new(json_object_get(answer, "sites"), api_site_json(site));
-    json_add(answer, "timeline_gaps", timeline_gaps_json(f->view.name, &agent_facts(r->http->agent)->timelines));
-    json_add(answer, "quorum", json_boolean(f->view.raft.quorum));
-    json_add(answer, "age_ms", json_integer((json_int_t)agent_age_ms(r->http->agent)));
+        rows[i] = explain_row(pool, f, &f->members[i]);
+    answer.members = rows;
+    answer.members_nr = f->members_nr;
+    answer.scram_logins = logins_use_scram(r->http);
+    answer.takeover = takeover_document(pool, f);
+    answer.sites = sites_document(pool, f, &answer.sites_nr);
+    timeline_gaps_add(&answer, f->view.name, &agent_facts(r->http->agent)->timelines);
+    answer.quorum = f->view.raft.quorum;
+    answer.age_ms = agent_age_ms(r->http->agent);
+    reply_json(r, 200, NULL, api_explanation_json(&answer));
     free(f);
-    reply_json(r, 200, NULL, answer);
 }

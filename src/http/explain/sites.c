@@ -22,7 +22,7 @@ const struct api_site *sites_document(struct json_pool *pool, const struct forec
         const char *role = remote && mode != SITES_LABELS ? site_mode_names[mode] : NULL;
 
         rows[i] = (struct api_site){.present = true,
-                                    .name = json_pool_text(pool, json_string(site->name)),
+                                    .name = json_pool_copy(pool, site->name),
                                     .role = site->home ? "primary" : role,
                                     .reachable = site->reachable,
                                     .if_lost_code = site_losses[site->loss].code,

@@ -5,15 +5,21 @@
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/findings/judge.h"
 
-json_t *timeline_gaps_json(const char *name, const struct timeline_facts *facts)
+void timeline_gaps_add(struct api_explanation *answer, const char *name, const struct timeline_facts *facts)
 {
+    struct json_pool *pool = &answer->pool;
     judgement_auto j = {0};
-    json_t *gaps = json_array();
+    struct api_timeline_gap *gaps;
 
     judge_timeline_facts(&j, name, facts);
-    for (unsigned i = 0; i < j.nr; i++) {
-        json_array_append_new(gaps, json_pack("{s:s, s:s, s:s}", "code", j.list[i].code, "message", j.list[i].what,
-                                              "advice", j.list[i].advice));
+    gaps = json_pool_array(pool, j.nr, sizeof(*gaps));
+    if (gaps == NULL)
+        return;
+    answer->timeline_gaps = gaps;
+    EACH_OF(j.list, j.nr, f) {
+        gaps[answer->timeline_gaps_nr++] = (struct api_timeline_gap){.present = true,
+                                                                     .code = json_pool_copy(pool, f->code),
+                                                                     .message = json_pool_copy(pool, f->what),
+                                                                     .advice = json_pool_copy(pool, f->advice)};
     }
-    return gaps;
 }

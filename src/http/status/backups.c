@@ -97,8 +97,8 @@ struct api_backups backups_document(struct http *h, struct json_pool *pool)
     to_s = ended_s != 0 && to_s > ended_s ? to_s : ended_s;
     backups = (struct api_backups){
         .present = true,
-        .repository = json_pool_text(pool, json_string(settings.repository)),
-        .stanza = json_pool_text(pool, json_string(settings.stanza)),
+        .repository = json_pool_copy(pool, settings.repository),
+        .stanza = json_pool_copy(pool, settings.stanza),
         .encrypted = settings.encrypted,
         .blocks = settings.blocks,
         .gaps = json_pool_keep(pool, with_times(window.gaps, "from", "to")),

@@ -13,59 +13,49 @@ static bool effective_unknown(const struct member_status *self, const struct pg_
     return self->state == PG_RUNNING && !health_query_ok(facts);
 }
 
-static json_t *document_xlog(const struct pg_facts *facts)
+static struct api_xlog document_xlog(struct json_pool *pool, const struct pg_facts *facts)
 {
-    json_t *xlog = json_object();
+    struct api_xlog xlog = {.present = true};
 
     if (!facts->recovery) {
-        json_add(xlog, "location", json_integer((json_int_t)facts->flush_lsn));
+        xlog.location = json_known((int64_t)facts->flush_lsn);
         return xlog;
     }
-    json_add(xlog, "received_location",
-             json_integer((json_int_t)(facts->received_lsn != 0 ? facts->received_lsn
-                                                                : facts->replayed_lsn)));
-    json_add(xlog, "replayed_location", json_integer((json_int_t)facts->replayed_lsn));
-    json_add(xlog, "replayed_timestamp",
-             facts->replayed_us == 0 ? json_null() : json_time(facts->replayed_us, ' '));
-    json_add(xlog, "paused", json_boolean(facts->replay_paused));
+    xlog.received_location = json_known((int64_t)(facts->received_lsn != 0 ? facts->received_lsn : facts->replayed_lsn));
+    xlog.replayed_location = json_known((int64_t)facts->replayed_lsn);
+    xlog.replayed_timestamp = facts->replayed_us == 0 ? "" : json_pool_text(pool, json_time(facts->replayed_us, ' '));
+    xlog.paused = json_decided(facts->replay_paused);
     return xlog;
 }
 
-static json_t *document_senders(const struct pg_facts *facts)
+static void document_senders(struct api_status *doc, const struct pg_facts *facts)
 {
-    json_t *list;
+    struct api_sender *rows = facts->senders_nr > 0 ? json_pool_array(&doc->pool, facts->senders_nr, sizeof(*rows)) : NULL;
 
-    if (facts->senders_nr == 0)
-        return NULL;
-    list = json_array();
+    if (rows == NULL)
+        return;
+    doc->replication = rows;
     EACH_OF(facts->senders, facts->senders_nr, s) {
-        json_t *row = json_object();
-
-        json_add(row, "usename", json_string(s->usename));
-        json_add(row, "application_name", json_string(s->application_name));
-        json_add(row, "client_addr",
-                 s->client_addr[0] != 0 ? json_string(s->client_addr) : json_null());
-        json_add(row, "state", json_string(s->state));
-        json_add(row, "sync_state", json_string(s->sync_state));
-        json_add(row, "sync_priority", json_integer(s->sync_priority));
-        json_array_append_new(list, row);
+        rows[doc->replication_nr++] = (struct api_sender){.present = true,
+                                                          .usename = s->usename,
+                                                          .application_name = s->application_name,
+                                                          .client_addr = s->client_addr,
+                                                          .state = s->state,
+                                                          .sync_state = s->sync_state,
+                                                          .sync_priority = (uint64_t)s->sync_priority};
     }
-    return list;
 }
 
-static void document_query(json_t *doc, const struct pg_facts *facts)
+static void document_query(struct api_status *doc, const struct pg_facts *facts)
 {
-    const char *replication = health_replication_state(facts);
-
     if (facts->postmaster_start_us != 0)
-        json_add(doc, "postmaster_start_time", json_time(facts->postmaster_start_us, ' '));
-    json_add(doc, "server_version", json_integer(facts->server_version));
-    json_add(doc, "xlog", document_xlog(facts));
-    json_add_nonzero(doc, "timeline", facts->timeline);
-    json_add_nonzero(doc, "foreign_timeline", facts->timelines.foreign);
-    if (replication != NULL)
-        json_add(doc, "replication_state", json_string(replication));
-    json_add(doc, "replication", document_senders(facts));
+        doc->postmaster_start_time = json_pool_text(&doc->pool, json_time(facts->postmaster_start_us, ' '));
+    doc->server_version = json_known(facts->server_version);
+    doc->xlog = document_xlog(&doc->pool, facts);
+    doc->timeline = facts->timeline;
+    doc->foreign_timeline = facts->timelines.foreign;
+    doc->replication_state = health_replication_state(facts);
+    document_senders(doc, facts);
 }
 
 /* What an operator sets out to repeat: the schedule and its filters, not our own bookkeeping. */
@@ -138,76 +128,68 @@ bool document_task_is_measured(const struct member_status *s)
     return s->task[0] != 0 && s->task_percent <= 100;
 }
 
-void document_task(json_t *object, const struct member_status *s)
-{
-    json_add_text(object, "task", s->task);
-    if (s->task[0] == 0 || s->task_percent > 100)
-        return;
-    json_add(object, "task_percent", json_integer(s->task_percent));
-    json_add(object, "task_bytes", json_integer((json_int_t)s->task_bytes));
-    json_add(object, "task_total_bytes", json_integer((json_int_t)s->task_total_bytes));
-}
-
 /* Of a server that does not run: which of the survivors has the newest data is asked when nobody can start one. */
-static json_t *document_data(const struct pg_facts *facts)
+static struct api_data document_data(const struct pg_facts *facts)
 {
     uint32_t timeline;
     uint64_t lsn;
     bool exact;
 
     if (facts->run == PG_RUN_UP || !facts->control.valid || facts->control.state == PG_CONTROL_UNKNOWN)
-        return NULL;
+        return (struct api_data){0};
     control_position(&facts->control, &timeline, &lsn, &exact);
-    return json_pack("{s:I, s:I, s:b, s:{s:I, s:I}}", "timeline", (json_int_t)timeline, "location", (json_int_t)lsn, "exact",
-                     (int)exact, "wal_end", "timeline", (json_int_t)facts->wal_end_timeline, "location",
-                     (json_int_t)facts->wal_end_lsn);
+    return (struct api_data){
+        .present = true,
+        .timeline = timeline,
+        .location = lsn,
+        .exact = exact,
+        .wal_end = {.present = true, .timeline = facts->wal_end_timeline, .location = facts->wal_end_lsn}};
 }
 
 const char *document_cluster_identity(struct http *h, struct json_pool *pool)
 {
     char identity[CLUSTER_IDENTITY_LEN];
 
-    return dcs_cluster_identity(agent_dcs(h->agent), identity) ? json_pool_text(pool, json_string(identity)) : NULL;
+    return dcs_cluster_identity(agent_dcs(h->agent), identity) ? json_pool_copy(pool, identity) : NULL;
 }
 
 /* For `recover`, which must not go on with the version that does not count. */
-static void document_upgrade(json_t *ours, const struct state_transition *t)
+static struct api_superseded document_upgrade(const struct state_transition *t)
 {
-    if (t->upgrade.committed != 0)
-        json_add(ours, "superseded",
-                 json_pack("{s:o, s:I}", "system_identifier", json_id(t->upgrade.other_system_id), "index",
-                           (json_int_t)transition_superseded_index(t)));
+    if (t->upgrade.committed == 0)
+        return (struct api_superseded){0};
+    return (struct api_superseded){
+        .present = true, .system_identifier = t->upgrade.other_system_id, .index = transition_superseded_index(t)};
 }
 
-static json_t *document_ours(struct http *h)
+static struct api_agent document_ours(struct http *h, struct json_pool *pool)
 {
-    json_t *ours = json_object();
-    document_auto struct api_member shown = {0};
     const struct member_status *self = agent_self(h->agent);
+    const struct state *state = agent_state(h->agent);
+    struct api_agent ours = {.present = true,
+                             .version = PGQUORUM_VERSION,
+                             .cluster_identity = document_cluster_identity(h, pool),
+                             .reason = agent_reason(h->agent),
+                             .reason_code = reason_name(agent_reason_code(h->agent)),
+                             .failure = agent_facts(h->agent)->failure,
+                             .epoch = state->lock.epoch,
+                             .fractional_ttl_ms = state->lock.ttl_ms % 1000 != 0 ? state->lock.ttl_ms : 0,
+                             .timeline_floor = state->transition.floor,
+                             .superseded = document_upgrade(&state->transition),
+                             .task = self->task,
+                             .reinit_dropped = agent_reinitialize_dropped(h->agent),
+                             .reinit_keeps_files = agent_reinitialize_may_refuse(h->agent),
+                             .reinit_refusal = agent_reinitialize_refusal(h->agent),
+                             .vip = vip_document(&self->vip),
+                             .data = document_data(agent_facts(h->agent))};
 
-    json_add_text(ours, "version", PGQUORUM_VERSION);
-    json_add_text(ours, "cluster_identity", document_cluster_identity(h, &shown.pool));
-    json_add_text(ours, "reason", agent_reason(h->agent));
-    json_add_text(ours, "reason_code", reason_name(agent_reason_code(h->agent)));
-    json_add_text(ours, "failure", agent_facts(h->agent)->failure);
-    json_add(ours, "epoch", json_integer((json_int_t)agent_state(h->agent)->lock.epoch));
-    if (agent_state(h->agent)->lock.ttl_ms % 1000 != 0)
-        json_add(ours, "fractional_ttl_ms", json_integer(agent_state(h->agent)->lock.ttl_ms));
-    json_add_nonzero(ours, "timeline_floor", agent_state(h->agent)->transition.floor);
-    document_upgrade(ours, &agent_state(h->agent)->transition);
-    document_task(ours, self);
-    json_add(ours, "reinit_dropped", json_boolean(agent_reinitialize_dropped(h->agent)));
-    json_add_true(ours, "reinit_keeps_files", agent_reinitialize_may_refuse(h->agent));
-    json_add_text(ours, "reinit_refusal", agent_reinitialize_refusal(h->agent));
-    local_status_document(h, ours);
-    shown.vip = vip_document(&self->vip);
-    json_add(ours, "vip", api_vip_json(&shown.vip));
-    shown.pgbouncer = pgbouncer_document(&shown.pool, self, &shown.pgbouncer_nr);
-    if (shown.pgbouncer != NULL)
-        json_add(ours, "pgbouncer", json_array());
-    EACH_OF(shown.pgbouncer, shown.pgbouncer_nr, pooler)
-        json_array_append_new(json_object_get(ours, "pgbouncer"), api_pooler_json(pooler));
-    json_add(ours, "data", document_data(agent_facts(h->agent)));
+    if (document_task_is_measured(self)) {
+        ours.task_percent = json_known(self->task_percent);
+        ours.task_bytes = json_known((int64_t)self->task_bytes);
+        ours.task_total_bytes = json_known((int64_t)self->task_total_bytes);
+    }
+    local_status_document(h, pool, &ours);
+    ours.pgbouncer = pgbouncer_document(pool, self, &ours.pgbouncer_nr);
     return ours;
 }
 
@@ -237,34 +219,32 @@ static json_t *document_build(struct http *h)
     bool listed = role == ROLE_REPLICA && health_standby_listed(h);
     uint64_t system_id =
         facts->system_id != 0 ? facts->system_id : agent_state(h->agent)->cluster.system_id;
-    json_t *doc = json_object(), *patroni = json_object();
+    document_auto struct api_status doc = {
+        .present = true,
+        .state = effective_unknown(self, facts) ? API_UNKNOWN : api_state_of(self->state),
+        .role = h->config->witness ? API_WITNESS : api_role_of(role),
+        .sync_standby = listed && d->sync_mode == SYNC_ON,
+        .quorum_standby = listed && d->sync_mode == SYNC_QUORUM,
+        .pause = d->pause,
+        .cluster_unlocked = agent_cluster_unlocked(h->agent) || !health_view(h),
+        .failsafe_mode_is_active = agent_failsafe_active(h->agent),
+        .dcs_last_seen = (uint64_t)agent_dcs_last_seen(h->agent),
+        .database_system_identifier = system_id,
+        .pending_restart = self->pending_restart,
+        .watchdog_failed = self->watchdog_failed,
+        .patroni = {.present = true, .version = PATRONI_VERSION, .scope = h->config->scope, .name = h->config->name},
+        .site = h->config->site,
+    };
+    struct json_pool *pool = &doc.pool;
 
-    json_add_text(doc, "state",
-                  effective_unknown(self, facts) ? "unknown" : pg_state_text(self->state));
-    json_add_text(doc, "role", h->config->witness ? "witness" : pg_role_text(role));
     if (health_query_ok(facts))
-        document_query(doc, facts);
-    json_add_true(doc, "sync_standby", listed && d->sync_mode == SYNC_ON);
-    json_add_true(doc, "quorum_standby", listed && d->sync_mode == SYNC_QUORUM);
-    json_add_true(doc, "pause", d->pause);
-    json_add_true(doc, "cluster_unlocked", agent_cluster_unlocked(h->agent) || !health_view(h));
-    json_add_true(doc, "failsafe_mode_is_active", agent_failsafe_active(h->agent));
-    json_add(doc, "dcs_last_seen", json_integer(agent_dcs_last_seen(h->agent)));
-    json_add(doc, "tags", document_tags(h));
-    if (system_id != 0)
-        json_add(doc, "database_system_identifier", json_id(system_id));
-    json_add_true(doc, "pending_restart", self->pending_restart);
+        document_query(&doc, facts);
+    doc.tags = api_tags_of(pool, json_pool_keep(pool, document_tags(h)));
     if (self->pending_restart)
-        json_add(doc, "pending_restart_reason", json_from_text(self->pending_restart_reason));
-    json_add(doc, "scheduled_restart", document_scheduled_restart(self));
-    json_add_true(doc, "watchdog_failed", self->watchdog_failed);
-    json_add_text(patroni, "version", PATRONI_VERSION);
-    json_add_text(patroni, "scope", h->config->scope);
-    json_add_text(patroni, "name", h->config->name);
-    json_add(doc, "patroni", patroni);
-    json_add_text(doc, "site", h->config->site);
-    json_add(doc, "pgquorum", document_ours(h));
-    return doc;
+        doc.pending_restart_reason = json_pool_keep(pool, json_from_text(self->pending_restart_reason));
+    doc.scheduled_restart = api_scheduled_restart_of(pool, json_pool_keep(pool, document_scheduled_restart(self)));
+    doc.pgquorum = document_ours(h, pool);
+    return api_status_json(&doc);
 }
 
 static uint64_t text_hash(uint64_t hash, const char *text)

@@ -30,7 +30,7 @@ static bool replication_matches(const struct health_facts *f, const char *query)
 
     if (!query_get(query, "replication_state", wanted, sizeof wanted))
         return true;
-    return f->replication_state != NULL && strcmp(f->replication_state, wanted) == 0;
+    return f->replication_state != API_OTHER_STATE && strcmp(api_state_text(f->replication_state), wanted) == 0;
 }
 
 static void basic_checks(const struct health_facts *f, const char *query, struct codes *ret)
@@ -134,8 +134,7 @@ int health_readiness(const struct health_facts *f, const char *query)
 
     if (f->leader)
         return 200;
-    if (!f->running || f->diverged || f->replication_state == NULL ||
-        strcmp(f->replication_state, "streaming") != 0)
+    if (!f->running || f->diverged || f->replication_state != API_STREAMING)
         return 503;
     if (!f->view && !f->has_end_lsn) /* nothing to measure against */
         return f->failsafe ? 200 : 503;
@@ -162,7 +161,7 @@ const char *health_unready(const struct health_facts *f, const char *query)
         return "PostgreSQL is not running, or does not answer";
     if (f->diverged)
         return "it may have diverged from the leader";
-    if (f->replication_state == NULL || strcmp(f->replication_state, "streaming") != 0)
+    if (f->replication_state != API_STREAMING)
         return "it is not streaming";
     return "its lag is above the limit, or unknown";
 }
@@ -194,13 +193,13 @@ enum pg_role health_role(struct http *h)
                                                             : ROLE_REPLICA;
 }
 
-const char *health_replication_state(const struct pg_facts *facts)
+enum api_state health_replication_state(const struct pg_facts *facts)
 {
     if (!health_query_ok(facts) || !facts->recovery)
-        return NULL;
+        return API_OTHER_STATE;
     if (facts->receiver_streaming)
-        return "streaming";
-    return facts->archive_recovery ? "in archive recovery" : NULL;
+        return API_STREAMING;
+    return facts->archive_recovery ? API_IN_ARCHIVE_RECOVERY : API_OTHER_STATE;
 }
 
 /* Listed in `sync` as a standby, in a normal cluster. */

@@ -19,34 +19,31 @@ struct local_status local_status_now(const struct http *h)
     return status;
 }
 
-static json_t *watchdog_document(const struct watchdog_status *w)
+static struct api_watchdog watchdog_document(struct json_pool *pool, const struct watchdog_status *w)
 {
-    json_t *doc = json_object();
-
-    json_add_text(doc, "state", w->state);
-    json_add_nonzero(doc, "timeout", (uint64_t)w->timeout_s);
-    json_add_nonzero(doc, "minimum_ttl", (uint64_t)w->minimum_ttl_s);
-    json_add_true(doc, "nowayout", w->nowayout);
-    json_add_text(doc, "error", w->error);
-    return doc;
+    return (struct api_watchdog){.present = w->state != NULL,
+                                 .state = w->state,
+                                 .timeout = (uint64_t)w->timeout_s,
+                                 .minimum_ttl = (uint64_t)w->minimum_ttl_s,
+                                 .nowayout = w->nowayout,
+                                 .error = json_pool_copy(pool, w->error)};
 }
 
-void local_status_document(const struct http *h, json_t *ours)
+void local_status_document(const struct http *h, struct json_pool *pool, struct api_agent *ours)
 {
     struct local_status status = local_status_now(h);
-    json_auto_t *expiry = json_object();
+    json_t *expiry = json_pool_keep(pool, json_object());
 
     for (unsigned use = 0; use < CERTIFICATE_USES; use++) {
         if (status.expiry[use].end_s != 0)
             json_add(expiry, certificate_settings[use], json_integer(status.expiry[use].end_s));
     }
     if (json_object_size(expiry) > 0)
-        json_add(ours, "certificate_expiry", json_incref(expiry));
-    if (status.watchdog.state != NULL)
-        json_add(ours, "watchdog", watchdog_document(&status.watchdog));
-    json_add_true(ours, "reload_failed", status.reload_failed);
-    json_add_text(ours, "agent_restart_keys", status.restart_keys);
-    json_add_text(ours, "credentials_problem", status.peer_problem);
+        ours->certificate_expiry = expiry;
+    ours->watchdog = watchdog_document(pool, &status.watchdog);
+    ours->reload_failed = status.reload_failed;
+    ours->agent_restart_keys = json_pool_copy(pool, status.restart_keys);
+    ours->credentials_problem = json_pool_copy(pool, status.peer_problem);
 }
 
 void api_changes(struct http_request *r)

@@ -95,7 +95,6 @@ static void metrics_postgres(struct metrics *m, struct http *h, const struct hea
     const struct pg_facts *facts = agent_facts(h->agent);
     bool ok = health_query_ok(facts), primary = ok && !facts->recovery;
     bool standby = ok && facts->recovery;
-    const char *replication = f->replication_state != NULL ? f->replication_state : "";
     uint64_t received = facts->received_lsn != 0 ? facts->received_lsn : facts->replayed_lsn;
 
     gauge(m, "patroni_postgres_running", "1 if Postgres is running, 0 otherwise.", f->running);
@@ -122,10 +121,10 @@ static void metrics_postgres(struct metrics *m, struct http *h, const struct hea
     gauge(m, "patroni_xlog_paused", "1 if WAL replay is paused, 0 otherwise.",
           standby && facts->replay_paused);
     gauge(m, "patroni_postgres_streaming", "1 if the WAL receiver is streaming, 0 otherwise.",
-          strcmp(replication, "streaming") == 0);
+          f->replication_state == API_STREAMING);
     gauge(m, "patroni_postgres_in_archive_recovery",
           "1 if WAL is restored from the archive, 0 otherwise.",
-          strcmp(replication, "in archive recovery") == 0);
+          f->replication_state == API_IN_ARCHIVE_RECOVERY);
     gauge(m, "patroni_postgres_server_version", "Version of Postgres (if running), 0 otherwise.",
           ok ? (uint64_t)facts->server_version : 0);
 }

@@ -1,6 +1,7 @@
 #ifndef PGQUORUM_FINDINGS_H
 #define PGQUORUM_FINDINGS_H
 
+#include "pgquorum/api/findings.h"
 #include "pgquorum/base/limits.h"
 
 #include <inttypes.h>
@@ -59,7 +60,7 @@ struct finding {
 struct judgement {
     struct finding *list;
     unsigned nr;
-    json_t *passed;         /* the checks that found nothing, for people; NULL none */
+    json_t *passed;         /* the checks that found nothing, as api_passed; NULL none */
     bool without_primary;   /* so the rules that need one have found nothing */
     bool backups_unchecked; /* likewise those that need the primary's check of the repository */
     bool failed;            /* out of memory */
@@ -78,9 +79,9 @@ struct finding *finding_add(struct judgement *j, enum finding_code code, const c
 struct finding *finding_about(struct finding *f, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* For a risk whose harm comes in so many seconds: its alarm leaves the owner most of that time. */
 void finding_warns_of(struct finding *f, uint64_t seconds);
-/* Adds a finding in the form of finding_json(), unless the list has it from elsewhere: only the first `known_nr`
+/* Adds a finding that was published, unless the list has it from elsewhere: only the first `known_nr`
  * entries are compared. */
-void finding_import(struct judgement *j, const json_t *finding, unsigned known_nr);
+void finding_import(struct judgement *j, const struct api_finding *finding, unsigned known_nr);
 void judgement_pass(struct judgement *j, const char *member, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 
@@ -98,5 +99,6 @@ enum finding_level judgement_level(const struct judgement *j);
 const char *finding_level_name(enum finding_level level);
 json_t *finding_json(const struct finding *f); /* without its quote */
 json_t *finding_json_quoted(const struct finding *f);
+struct api_finding finding_document(const struct finding *f); /* borrows its texts, also the quote */
 
 #endif

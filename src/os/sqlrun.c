@@ -49,6 +49,12 @@ struct sql {
     unsigned params_nr;
     sql_cb cb;
     void *ctx;
+    struct { /* the query that follows the login */
+        char *text;
+        uint64_t timeout_ms;
+        sql_cb cb;
+        void *ctx;
+    } first;
     void (*lost)(void *ctx);
     void *lost_ctx;
     bool refused_for_now, server_full;
@@ -97,7 +103,7 @@ static void handle_close(struct sql *sql, uv_handle_t *handle)
     uv_close(handle, handle_closed_cb);
 }
 
-struct sql *sql_new(uv_loop_t *loop, unsigned *open_handles)
+static struct sql *sql_new(uv_loop_t *loop, unsigned *open_handles)
 {
     struct sql *sql = calloc(1, sizeof(*sql));
 
@@ -158,6 +164,7 @@ void sql_free(struct sql *sql)
     PQclear(sql->result);
     PQfinish(sql->conn);
     params_free(sql);
+    free(sql->first.text);
     free(sql);
 }
 
@@ -459,8 +466,7 @@ static void start_cb(uv_timer_t *timer)
     connect_start(sql);
 }
 
-int sql_open(struct sql *sql, const struct sql_params *params, uint64_t timeout_ms, sql_cb cb,
-             void *ctx)
+static int sql_open(struct sql *sql, const struct sql_params *params, uint64_t timeout_ms, sql_cb cb, void *ctx)
 {
     struct addrinfo hints = {.ai_socktype = SOCK_STREAM};
     unsigned host;
@@ -494,6 +500,38 @@ int sql_open(struct sql *sql, const struct sql_params *params, uint64_t timeout_
     sql->state = SQL_RESOLVING;
     uv_timer_start(sql->deadline, start_cb, 0, timeout_ms);
     return 0;
+}
+
+static void run_first_query(void *ctx, int err, const PGresult *res)
+{
+    struct sql *sql = ctx;
+
+    if (err == 0)
+        err = sql_query(sql, sql->first.text, sql->first.timeout_ms, sql->first.cb, sql->first.ctx);
+    if (err != 0)
+        sql->first.cb(sql->first.ctx, err, res);
+}
+
+static int begin(struct sql *sql, const struct sql_request *request)
+{
+    if (request->query == NULL)
+        return sql_open(sql, request->params, request->login_ms, request->cb, request->ctx);
+    sql->first.text = strdup(request->query);
+    sql->first.timeout_ms = request->query_ms;
+    sql->first.cb = request->cb;
+    sql->first.ctx = request->ctx;
+    if (sql->first.text == NULL)
+        return ERR_NOMEM;
+    return sql_open(sql, request->params, request->login_ms, run_first_query, sql);
+}
+
+bool sql_start(struct sql **sql, uv_loop_t *loop, unsigned *open_handles, struct sql_request request)
+{
+    sql_free(*sql);
+    *sql = sql_new(loop, open_handles);
+    if (*sql != NULL && begin(*sql, &request) != 0)
+        sql_drop(sql);
+    return *sql != NULL;
 }
 
 static int await_answer(struct sql *sql, uint64_t timeout_ms, sql_cb cb, void *ctx)

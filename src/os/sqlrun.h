@@ -21,15 +21,25 @@ struct sql_params { /* borrowed texts; a NULL value is left out */
     const char *keys[PG_PARAMS_MAX];
     const char *values[PG_PARAMS_MAX];
     char host_text[ADDR_LEN], port_text[PORT_LEN]; /* room for what two of the values point to */
-    char options[SESSION_OPTIONS_LEN];             /* pinned settings; sql_open() requires them */
+    char options[SESSION_OPTIONS_LEN];             /* pinned settings; sql_start() requires them */
     unsigned n;
 };
 void sql_param(struct sql_params *p, const char *key, const char *value);
 
-/* open_handles is counted up and down with the libuv handles in use. NULL when out of memory. */
-struct sql *sql_new(uv_loop_t *loop, unsigned *open_handles);
-/* Connect, resolving the host's name first. 0, or ERR_NOMEM without a callback. */
-int sql_open(struct sql *sql, const struct sql_params *params, uint64_t timeout_ms, sql_cb cb, void *ctx);
+struct sql_request {
+    const struct sql_params *params;
+    uint64_t login_ms;
+    const char *query; /* runs after the login; NULL none */
+    uint64_t query_ms;
+    sql_cb cb; /* called once: with the first error, or when all of this is done */
+    void *ctx;
+};
+
+/* Replaces *sql, which may be NULL, by a new session. It resolves the host's name, logs in, and runs the query. The
+ * session then stays open, also after an error, until the caller drops it. open_handles is counted up and down with the
+ * libuv handles in use. Returns false, with *sql NULL and without a callback, if it cannot begin, as when out of
+ * memory. */
+bool sql_start(struct sql **sql, uv_loop_t *loop, unsigned *open_handles, struct sql_request request);
 /* Run a query on an open, idle connection. After an error in the connection only sql_free is left.
  */
 int sql_query(struct sql *sql, const char *text, uint64_t timeout_ms, sql_cb cb, void *ctx);

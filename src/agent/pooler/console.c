@@ -117,11 +117,10 @@ static int open_connection(struct console *c)
     sql_param(&params, "sslrootcert", login->sslrootcert);
     sql_param(&params, "gssencmode", "disable");
     sql_param(&params, "application_name", "pgquorum");
-    c->sql = sql_new(c->loop, c->open_handles);
-    if (c->sql != NULL && sql_open(c->sql, &params, CONSOLE_TIMEOUT_MS, opened, c) == 0)
+    if (sql_start(&c->sql, c->loop, c->open_handles,
+                  (struct sql_request){.params = &params, .login_ms = CONSOLE_TIMEOUT_MS, .cb = opened, .ctx = c}))
         return 0;
     errmsg_set(c->errmsg, "out of memory");
-    sql_drop(&c->sql);
     return ERR_NOMEM;
 }
 

@@ -127,29 +127,24 @@ static void named(void *ctx, int err, const PGresult *res)
     sql_drop(&g->sql);
 }
 
-static void opened(void *ctx, int err, const PGresult *res)
-{
-    struct growth *g = ctx;
-    char query[sizeof(QUERY) + NAME_LEN];
-
-    (void)res;
-    snprintf(query, sizeof(query), QUERY, g->grown.tablespace, g->grown.filenode);
-    if (err != 0 || sql_query(g->sql, query, QUERY_MS, named, g) != 0)
-        sql_drop(&g->sql);
-}
-
 static void ask_name(struct growth *g)
 {
     const struct trials *t = g->trials;
     const struct trial_database *database = FIND_BY(t->databases, t->databases_nr, oid, g->grown.database);
     struct sql_params params = {.n = 0};
+    char query[sizeof(QUERY) + NAME_LEN];
 
     if (database == NULL)
         return;
     trial_local_params(t->pg, database->name, &params);
-    g->sql = sql_new(t->loop, &g->open_handles);
-    if (g->sql != NULL && sql_open(g->sql, &params, TRIAL_LOGIN_MAX_MS, opened, g) != 0)
-        sql_drop(&g->sql);
+    snprintf(query, sizeof(query), QUERY, g->grown.tablespace, g->grown.filenode);
+    (void)sql_start(&g->sql, t->loop, &g->open_handles,
+                    (struct sql_request){.params = &params,
+                                         .login_ms = TRIAL_LOGIN_MAX_MS,
+                                         .query = query,
+                                         .query_ms = QUERY_MS,
+                                         .cb = named,
+                                         .ctx = g});
 }
 
 /* ---- the search ---- */

@@ -253,7 +253,7 @@ void trial_attempt_begin(struct trial_target *target, const struct agent_member 
     }
     replace_param(&params, "application_name", TRIAL_APPLICATION);
     target->overdue_ms = t->now_ms + TIMEOUT_MS;
-    target->sql = sql_new(t->loop, &t->open_handles);
-    if (target->sql == NULL || sql_open(target->sql, &params, login_ms, opened, target) != 0)
+    if (!sql_start(&target->sql, t->loop, &t->open_handles,
+                   (struct sql_request){.params = &params, .login_ms = login_ms, .cb = opened, .ctx = target}))
         end_attempt(target, ATTEMPT_FAILED, err_text(ERR_NOMEM));
 }

@@ -142,8 +142,8 @@ static void log_in(struct gatekeeper *g)
     struct sql_params params = {.n = 0};
 
     trial_local_params(g->pg, NULL, &params);
-    g->sql = sql_new(g->loop, &g->open_handles);
-    if (g->sql != NULL && sql_open(g->sql, &params, TRIAL_LOGIN_MAX_MS, opened, g) != 0)
+    if (!sql_start(&g->sql, g->loop, &g->open_handles,
+                   (struct sql_request){.params = &params, .login_ms = TRIAL_LOGIN_MAX_MS, .cb = opened, .ctx = g}))
         gatekeeper_disconnect(g);
 }
 

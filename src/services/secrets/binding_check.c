@@ -48,10 +48,8 @@ static bool begin_login(struct binding_check *check, const struct agent_member *
         return false;
     sql_param(&params, "channel_binding", "require");
     sql_param(&params, "application_name", TRIAL_APPLICATION);
-    check->sql = sql_new(check->loop, &check->open_handles);
-    if (check->sql != NULL && sql_open(check->sql, &params, TIMEOUT_MS, opened, check) != 0)
-        sql_drop(&check->sql);
-    return check->sql != NULL;
+    return sql_start(&check->sql, check->loop, &check->open_handles,
+                     (struct sql_request){.params = &params, .login_ms = TIMEOUT_MS, .cb = opened, .ctx = check});
 }
 
 static void end_round(struct binding_check *check)

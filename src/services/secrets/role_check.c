@@ -189,9 +189,8 @@ static void next_login(struct role_check *check)
     if (check->login == LOGIN_REPLICATION && stage_in(check->stages, PART_AUTHORITY) != STAGE_NONE &&
         managed_authority_path(config->document, REPLICATION_KEY("sslrootcert")) != NULL)
         sql_param(&params, "sslrootcert", signer);
-    sql_free(check->sql);
-    check->sql = sql_new(check->loop, &check->open_handles);
-    if (check->sql == NULL || sql_open(check->sql, &params, TIMEOUT_MS, opened, check) != 0)
+    if (!sql_start(&check->sql, check->loop, &check->open_handles,
+                   (struct sql_request){.params = &params, .login_ms = TIMEOUT_MS, .cb = opened, .ctx = check}))
         end_round(check, err_text(ERR_NOMEM), false);
 }
 

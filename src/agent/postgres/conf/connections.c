@@ -350,26 +350,19 @@ void settings_add_pgpass(struct pg *pg, const struct pg_upstream *up, struct fil
     add_secret(files, service, &text);
 }
 
-static void query_opened(void *ctx, int err, const PGresult *res)
-{
-    struct local_query *query = ctx;
-
-    if (err != 0 || sql_query(query->sql, query->text, query->timeout_ms, query->cb, query->ctx) != 0)
-        query->cb(query->ctx, err != 0 ? err : ERR_CONN, res);
-}
-
 bool local_query_run(struct pg *pg, struct local_query *query, const char *application_name, const char *options)
 {
     uint64_t connect_ms = query->timeout_ms < CONNECT_MS ? query->timeout_ms : CONNECT_MS;
     struct sql_params params = {.n = 0};
 
-    query->sql = sql_new(pg->loop, &pg->open_handles);
-    if (query->sql == NULL)
-        return false;
     settings_local_params(pg, &params, application_name, options);
-    if (sql_open(query->sql, &params, connect_ms, query_opened, query) != 0)
-        query->cb(query->ctx, ERR_NOMEM, NULL);
-    return true;
+    return sql_start(&query->sql, pg->loop, &pg->open_handles,
+                     (struct sql_request){.params = &params,
+                                          .login_ms = connect_ms,
+                                          .query = query->text,
+                                          .query_ms = query->timeout_ms,
+                                          .cb = query->cb,
+                                          .ctx = query->ctx});
 }
 
 void local_query_close(struct local_query *query)

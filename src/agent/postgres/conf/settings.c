@@ -448,12 +448,10 @@ static void pending_timer_cb(uv_timer_t *timer)
         uv_timer_start(timer, pending_timer_cb, PENDING_MS, 0);
         return;
     }
-    pg->settings.sql = sql_new(pg->loop, &pg->open_handles);
     settings_local_params(pg, &params, "pgquorum settings", "-c statement_timeout=2000");
-    if (pg->settings.sql != NULL &&
-        sql_open(pg->settings.sql, &params, PENDING_QUERY_MS, pending_open_cb, pg) != 0) {
-        sql_drop(&pg->settings.sql);
-    }
+    (void)sql_start(&pg->settings.sql, pg->loop, &pg->open_handles,
+                    (struct sql_request){.params = &params, .login_ms = PENDING_QUERY_MS,
+                                         .cb = pending_open_cb, .ctx = pg});
 }
 
 /* The owner reloads too, as after ALTER SYSTEM. A timer that runs is left alone, or frequent reloads would starve it. */

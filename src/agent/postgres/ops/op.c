@@ -390,13 +390,13 @@ void op_sql_open(struct pg *pg, const struct sql_params *params, op_next next)
 
 void op_sql_open_within(struct pg *pg, const struct sql_params *params, uint64_t timeout_ms, op_next next)
 {
+    struct sql_request request = {.params = params, .login_ms = timeout_ms, .cb = sql_step_cb, .ctx = pg};
     struct op_runner *op = &pg->op;
 
     assert(op->next == NULL);
     op->next = next;
-    sql_free(op->sql);
-    op->sql = sql_new(pg->loop, &pg->open_handles);
-    op->sql_busy = op->abort_err == 0 && op->sql != NULL && sql_open(op->sql, params, timeout_ms, sql_step_cb, pg) == 0;
+    sql_drop(&op->sql);
+    op->sql_busy = op->abort_err == 0 && sql_start(&op->sql, pg->loop, &pg->open_handles, request);
     if (!op->sql_busy)
         fail_later(pg, ERR_NOMEM);
 }

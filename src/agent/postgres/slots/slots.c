@@ -245,18 +245,13 @@ static void open_database(struct slots_lane *lane, const struct slot_step *step)
     struct sql_params params = {.n = 0};
     struct pg *pg = lane->pg;
 
-    sql_free(lane->sql);
-    lane->sql = sql_new(pg->loop, &pg->open_handles);
-    if (lane->sql == NULL) {
-        failed(lane, "out of memory");
-        return;
-    }
     /* PostgreSQL would log six lines for each advance of a logical slot. The agent logs the errors. */
     settings_local_params(pg, &params, "pgquorum slots", "-c log_min_messages=fatal");
     memcpy(lane->database, step->database, sizeof(lane->database));
     if (step->database[0] != '\0')
         sql_param(&params, "dbname", lane->database);
-    if (sql_open(lane->sql, &params, STEP_MS, opened, lane) != 0)
+    if (!sql_start(&lane->sql, pg->loop, &pg->open_handles,
+                   (struct sql_request){.params = &params, .login_ms = STEP_MS, .cb = opened, .ctx = lane}))
         failed(lane, "out of memory");
 }
 

@@ -670,9 +670,9 @@ static void ask(struct pg *pg)
     }
     drop(pg);
     monitor->attempts++;
-    monitor->sql = sql_new(pg->loop, &pg->open_handles);
     settings_local_params(pg, &params, "pgquorum heartbeat", "-c statement_timeout=2000 -c log_min_error_statement=fatal");
-    if (monitor->sql == NULL || sql_open(monitor->sql, &params, CONNECT_MS, open_cb, pg) != 0) {
+    if (!sql_start(&monitor->sql, pg->loop, &pg->open_handles,
+                   (struct sql_request){.params = &params, .login_ms = CONNECT_MS, .cb = open_cb, .ctx = pg})) {
         drop(pg);
         ask_later(pg);
     }

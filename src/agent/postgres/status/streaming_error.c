@@ -40,8 +40,8 @@ static void try_login(struct pg *pg)
     if (watch->sql != NULL ||
         !settings_server_params(pg, &pg->upstream, &pg->config->postgresql.replication, 0, &params))
         return;
-    watch->sql = sql_new(pg->loop, &pg->open_handles);
-    if (watch->sql != NULL && sql_open(watch->sql, &params, CONNECT_MS, login_done, pg) != 0)
+    if (!sql_start(&watch->sql, pg->loop, &pg->open_handles,
+                   (struct sql_request){.params = &params, .login_ms = CONNECT_MS, .cb = login_done, .ctx = pg}))
         login_done(pg, 0, NULL);
 }
 

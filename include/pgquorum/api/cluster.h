@@ -33,24 +33,24 @@ JSON_DOCUMENT(api_scheduled_restart, API_SCHEDULED_RESTART)
     X(TEXT, kept_directory, "Where they are.") \
     X(COUNT, age_seconds, "How long the oldest file has waited.") \
     X(TEXT, error, "Why archiving fails.") \
-    X(TEXT, given_up, "The WAL that will not be archived.")
+    X(TEXT, given_up, "The newest file that it has given up, until a later backup.")
 JSON_DOCUMENT(api_archive, API_ARCHIVE)
 
 #define API_POOLER(X) \
     X(WHOLE, whole) \
-    X(TEXT, address, "That of its console.") \
+    X(TEXT, address, "The address of its console.") \
     X(BOOL, remote, "It runs on another host.") \
     X(TEXT, state, "`active`, `unreachable`, or a step of a pause.") \
     X(TEXT, error, "Why the agent cannot reach or repoint it.") \
-    X(TEXT, pool_mode, "That of `pgbouncer.pool_mode`.")
+    X(TEXT, pool_mode, "The value of `pgbouncer.pool_mode`.")
 JSON_DOCUMENT(api_pooler, API_POOLER)
 
 #define API_VIP(X) \
-    X(TEXT, address, "With its prefix length.") \
+    X(TEXT, address, "The address, with its prefix length.") \
     X(TEXT, interface, "The network interface for it.") \
     X(BOOL, held, "This member has it now.") \
     X(TEXT, error, "Why this member cannot use it.") \
-    X(TEXT, conflict, "Another machine that answers for it.") \
+    X(TEXT, conflict, "The link-layer address of another machine that answers for it.") \
     X(TEXT, taken, "A new address that was not applied, because it is in use.")
 JSON_DOCUMENT(api_vip, API_VIP)
 
@@ -60,10 +60,10 @@ JSON_DOCUMENT(api_vip, API_VIP)
 JSON_DOCUMENT(api_disk, API_DISK)
 
 #define API_DISKS(X) \
-    X##_STRUCT(api_disk, data, "That of the data directory.") \
-    X##_STRUCT(api_disk, wal, "That of `pg_wal`.") \
-    X##_STRUCT(api_disk, tablespace, "That of a tablespace.") \
-    X##_STRUCT(api_disk, raft, "That of the Raft directory.")
+    X##_STRUCT(api_disk, data, "The disk of the data directory.") \
+    X##_STRUCT(api_disk, wal, "The disk of `pg_wal`.") \
+    X##_STRUCT(api_disk, tablespace, "The disk of a tablespace.") \
+    X##_STRUCT(api_disk, raft, "The disk of the Raft directory.")
 JSON_DOCUMENT(api_disks, API_DISKS)
 
 #define API_RESERVE(X) \
@@ -95,9 +95,9 @@ JSON_DOCUMENT(api_last_archived, API_LAST_ARCHIVED)
 JSON_DOCUMENT(api_operation, API_OPERATION)
 
 #define API_CLIENT_LOAD(X) \
-    X(COUNT, connections, "Those of clients.") \
-    X(COUNT, limit, "How many the server admits.") \
-    X(COUNT, waiting, "Sessions that wait.") \
+    X(COUNT, connections, "Open connections of clients.") \
+    X(COUNT, limit, "How many the server admits for ordinary roles.") \
+    X(COUNT, waiting, "Sessions that wait for a lock or a standby.") \
     X(COUNT, commits_per_second, "The recent rate.")
 JSON_DOCUMENT(api_client_load, API_CLIENT_LOAD)
 
@@ -108,7 +108,7 @@ JSON_DOCUMENT(api_login_refused, API_LOGIN_REFUSED)
 
 #define API_MEMBER_FACTS(X) \
     X(TEXT, version, "Its release of pgquorum.") \
-    X(U64, server_version, "That of PostgreSQL, such as 170005.") \
+    X(U64, server_version, "PostgreSQL's version, such as 170005.") \
     X(TEXT, upstream, "The member from which it streams.") \
     X##_STRUCT(api_disks, disks, "Its file systems.") \
     X##_STRUCT(api_reserve, reserve, "The disk space that it holds back.") \
@@ -117,7 +117,7 @@ JSON_DOCUMENT(api_login_refused, API_LOGIN_REFUSED)
     X##_STRUCT(api_last_archived, last_archived, "The last WAL file that it has archived.") \
     X##_STRUCT(api_operation, operation, "Its running operation.") \
     X##_STRUCT(api_client_load, clients, "Its load.") \
-    X(U64, cpu_throttled_percent, "How much a CPU limit slows it.") \
+    X(U64, cpu_throttled_percent, "How often its cgroup has lately run out of CPU quota.") \
     X(TEXT, streaming_error, "Why it cannot stream.") \
     X##_STRUCT(api_login_refused, login_refused, "A login to another member that fails.")
 JSON_DOCUMENT(api_member_facts, API_MEMBER_FACTS)
@@ -135,14 +135,14 @@ JSON_DOCUMENT(api_member_facts, API_MEMBER_FACTS)
     X##_ENUM(api_state, state, "`running`, `streaming`, `in archive recovery`, `unreachable`, `unknown`, or another " \
                                "state of its server, such as `stopped`.") \
     X(LINE, api_url, "The address of its REST API.") \
-    X(TEXT, host, "That of its PostgreSQL.") \
-    X(U64, port, "Likewise.") \
+    X(TEXT, host, "The host of its PostgreSQL.") \
+    X(U64, port, "The port of its PostgreSQL.") \
     X(U64, timeline, "Its timeline ID.") \
     X(FLAG, pending_restart, "A changed parameter needs a restart.") \
     X(JSON, pending_restart_reason, "The `old_value` and `new_value` of each such parameter.") \
-    X##_STRUCT(api_scheduled_restart, scheduled_restart, "With the conditions of `POST /restart`.") \
+    X##_STRUCT(api_scheduled_restart, scheduled_restart, "A restart that is not due yet, with its conditions.") \
     X(TEXT, site, "Its site.") \
-    X##_STRUCT(api_tags, tags, "Those of its configuration, including your own.") \
+    X##_STRUCT(api_tags, tags, "The tags of its configuration, including your own.") \
     X(TEXT, receive_lsn, "The WAL that a standby has received, or `unknown`.") \
     X(NUMBER, receive_lag, "How many bytes that is behind the leader, or `unknown`.") \
     X(TEXT, replay_lsn, "The WAL that it has replayed, or `unknown`.") \
@@ -168,7 +168,7 @@ JSON_DOCUMENT(api_member_facts, API_MEMBER_FACTS)
     X(TEXT, reason, "What its agent does, if it neither leads nor streams.") \
     X(TEXT, reason_code, "The [code](codes.md#reasons) for that.") \
     X##_STRUCT(api_member_facts, pgquorum, "What it has measured. An absent field is unknown.") \
-    X(FLAG, vote_withheld, "It gets no vote, because of its site.")
+    X(FLAG, vote_withheld, "It gets no vote, as in a standby site.")
 JSON_DOCUMENT(api_member, API_MEMBER)
 
 #define API_SITE(X) \
@@ -198,10 +198,10 @@ JSON_DOCUMENT(api_replacing, API_REPLACING)
     X(BOOL, encrypted, "The repository is encrypted.") \
     X(BOOL, blocks, "Incremental backups copy only changed blocks.") \
     X(TEXT, restorable_from, "The earliest time that can be restored.") \
-    X(TEXT, restorable_to, "The latest one.") \
+    X(TEXT, restorable_to, "The latest time that can be restored.") \
     X(JSON, gaps, "The periods between them that cannot be restored.") \
     X(TEXT, unprotected, "Why the newest commits cannot be restored.") \
-    X(TEXT, broken, "What is damaged or missing in the repository.") \
+    X(TEXT, broken, "Why the newest backup cannot be used.") \
     X(FLAG, window_checked, "The primary's check of these times is current.") \
     X(TEXT, last_backup, "When the last backup ended.") \
     X(TEXT, last_proof, "When the last restore test passed.") \
@@ -216,17 +216,17 @@ JSON_DOCUMENT(api_scheduled_switchover, API_SCHEDULED_SWITCHOVER)
 
 #define API_CLUSTER(X) \
     X(TEXT, membership, "The pending change of the members, or why it waits.") \
-    X##_LIST(api_member, members, "Sorted by name.") \
-    X##_LIST(api_site, sites, "Absent without sites.") \
+    X##_LIST(api_member, members, "The members, sorted by name.") \
+    X##_LIST(api_site, sites, "The sites, if members have any.") \
     X(TEXT, waiting, "Why the answering member takes no part in a cluster yet.") \
     X##_STRUCT(api_refused_caller, refused_caller, "A node that is no member, and contacts the cluster.") \
     X(LINE, scope, "The cluster's name.") \
-    X(TEXT, cluster_identity, "It differs between clusters of the same name.") \
+    X(TEXT, cluster_identity, "An ID that differs between clusters of the same name.") \
     X##_TEXTS(voters, "The names of the members that vote.") \
     X(FLAG, votes_moving, "The votes are moving to other members.") \
     X##_STRUCT(api_replacing, replacing, "A replacement in progress.") \
     X##_STRUCT(api_procedure, procedure, "The running procedure.") \
-    X##_STRUCT(api_backups, backups, "Absent until backups are set up.") \
+    X##_STRUCT(api_backups, backups, "The state of the backups, once they are set up.") \
     X##_STRUCT(api_procedure, restore, "A restore that waits for the operator.") \
     X(FLAG, pause, "Automatic failover is disabled.") \
     X##_STRUCT(api_scheduled_switchover, scheduled_switchover, "A switchover that is not due yet.") \

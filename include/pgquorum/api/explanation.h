@@ -26,7 +26,7 @@ JSON_DOCUMENT(api_voters, API_VOTERS)
     X(BOOL, strict, "`synchronous_mode_strict` is set.") \
     X(BOOL, needs_standby, "Commits wait while no standby streams.") \
     X(COUNT, streaming, "The standbys that could confirm a commit now.") \
-    X(COUNT, standbys, "Those in the synchronous set.") \
+    X(COUNT, standbys, "The standbys in the synchronous set.") \
     X(NUMBER, confirmations, "How many of them a commit waits for.")
 JSON_DOCUMENT(api_replication, API_REPLICATION)
 
@@ -55,7 +55,7 @@ JSON_DOCUMENT(api_prospect, API_PROSPECT)
     X(COUNT, location, "The end of its WAL; 0 while that is unknown.") \
     X(COUNT, replayed_location, "The WAL that it has replayed.") \
     X##_TEXTS(faults, "What would keep it from serving the data correctly, such as `damaged`.") \
-    X(COUNT, failover_priority, "That of its tags.") \
+    X(COUNT, failover_priority, "The value of that tag.") \
     X(FLAG, other_site, "It is not in the primary's site.") \
     X(FLAG, synchronous, "It is in the synchronous set.") \
     X(FLAG, has_data, "It has a whole data directory of this cluster.") \
@@ -74,7 +74,7 @@ JSON_DOCUMENT(api_candidate, API_CANDIDATE)
 JSON_DOCUMENT(api_takeover, API_TAKEOVER)
 
 #define API_TIMELINE_GAP(X) \
-    X(LINE, code, "That of the [finding](findings.md).") \
+    X(LINE, code, "The code of the [finding](findings.md).") \
     X(LINE, message, "What was found.") \
     X(LINE, advice, "What to do.")
 JSON_DOCUMENT(api_timeline_gap, API_TIMELINE_GAP)
@@ -92,10 +92,10 @@ JSON_DOCUMENT(api_timeline_gap, API_TIMELINE_GAP)
     X##_STRUCT(api_voters, voters, "The members that vote.") \
     X(COUNT, failures_tolerated, "How many members may be lost.") \
     X##_STRUCT(api_replication, replication, "What a commit waits for.") \
-    X##_LIST(api_prospect, members, "Sorted by name.") \
+    X##_LIST(api_prospect, members, "The members, sorted by name.") \
     X(BOOL, scram_logins, "The access rules ask every role for SCRAM.") \
     X##_STRUCT(api_takeover, takeover, "What `takeover` would do without a majority.") \
-    X##_LIST(api_site, sites, "Absent without sites.") \
+    X##_LIST(api_site, sites, "The sites, if members have any.") \
     X##_LIST(api_timeline_gap, timeline_gaps, "Findings about the answering member's timelines.") \
     X(BOOL, quorum, "It has a majority.") \
     X(COUNT, age_ms, "The age of its knowledge.")

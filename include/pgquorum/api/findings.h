@@ -6,7 +6,7 @@
 
 /* clang-format off */
 #define API_FINDING(X) \
-    X(LINE, code, "One of [these](findings.md).") \
+    X(LINE, code, "One of the [codes of findings](findings.md).") \
     X(LINE, level, "`note`, `risk` or `wrong`.") \
     X(NULLABLE, member, "Null if it is about the cluster.") \
     X(LINE, what, "What was found.") \
@@ -35,7 +35,7 @@ JSON_DOCUMENT(api_banner, API_BANNER)
     X(LINE, summary, "The worst finding, or that nothing is wrong.") \
     X##_STRUCT(api_banner, banner, "The dashboard's headline.") \
     X(LINE, node, "The member that answers.") \
-    X##_LIST(api_finding, findings, "Worst first.") \
+    X##_LIST(api_finding, findings, "The findings, worst first.") \
     X##_LIST(api_passed, passed, "The checks that have found nothing.")
 JSON_DOCUMENT(api_findings, API_FINDINGS)
 /* clang-format on */

@@ -18,9 +18,10 @@ const char *api_procedure_state_text(enum api_procedure_state state);
 #define API_PROCEDURE(X) \
     X(WHOLE, whole) \
     X(COUNT, id, "Identifies it in `PATCH` and `DELETE`.") \
-    X##_ENUM(api_procedure_state, state, "`running`, `parked` (for the operator), `succeeded`, `failed` or `canceled`.") \
+    X##_ENUM(api_procedure_state, state, "`running`, `parked` (it waits for the operator), `succeeded`, " \
+                                         "`failed` or `canceled`.") \
     X(TEXT, kind, "Such as `rolling_restart` or `backup`.") \
-    X(JSON, arguments, "Those of its start.") \
+    X(JSON, arguments, "The arguments with which it was started.") \
     X(JSON, data, "What a restore or an upgrade has recorded so far.") \
     X(TEXT, author, "Who has started it.") \
     X(TEXT, changed, "The time of its last change.") \
@@ -35,7 +36,7 @@ const char *api_procedure_state_text(enum api_procedure_state state);
 JSON_DOCUMENT(api_procedure, API_PROCEDURE)
 
 #define API_PROCEDURES(X) \
-    X##_LIST(api_procedure, procedures, "The last 16, oldest first.") \
+    X##_LIST(api_procedure, procedures, "The last 16 procedures, oldest first.") \
     X(BOOL, quorum, "This member has a majority, and has caught up with the Raft log.")
 JSON_DOCUMENT(api_procedures, API_PROCEDURES)
 /* clang-format on */

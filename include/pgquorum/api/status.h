@@ -31,13 +31,13 @@ JSON_DOCUMENT(api_sender, API_SENDER)
 JSON_DOCUMENT(api_patroni, API_PATRONI)
 
 #define API_SUPERSEDED(X) \
-    X(ID, system_identifier, "That of the data which no longer counts.") \
+    X(ID, system_identifier, "The system identifier of the data that no longer counts.") \
     X(COUNT, index, "The Raft index from which that is so.")
 JSON_DOCUMENT(api_superseded, API_SUPERSEDED)
 
 #define API_WATCHDOG(X) \
     X(TEXT, state, "`off`, `absent`, `ready`, `armed` or `failed`.") \
-    X(U64, timeout, "In seconds.") \
+    X(U64, timeout, "Its timeout in seconds.") \
     X(U64, minimum_ttl, "The shortest `ttl` that it can enforce.") \
     X(FLAG, nowayout, "It cannot be disarmed.") \
     X(TEXT, error, "Why it cannot be used.")
@@ -57,11 +57,11 @@ JSON_DOCUMENT(api_data, API_DATA)
 
 #define API_AGENT(X) \
     X(TEXT, version, "Its release.") \
-    X(TEXT, cluster_identity, "It differs between clusters of the same name.") \
+    X(TEXT, cluster_identity, "An ID that differs between clusters of the same name.") \
     X(TEXT, reason, "What it does now, and why.") \
     X(TEXT, reason_code, "The [code](codes.md#reasons) for that.") \
     X(TEXT, failure, "What keeps PostgreSQL from starting.") \
-    X(COUNT, epoch, "That of the leader lock.") \
+    X(COUNT, epoch, "The epoch of the leader lock.") \
     X(U64, fractional_ttl_ms, "The lock's `ttl`, unless that is whole seconds.") \
     X(U64, timeline_floor, "After a restore, data of an earlier timeline may not lead.") \
     X##_STRUCT(api_superseded, superseded, "The other major version, after an upgrade or its rollback.") \
@@ -80,15 +80,15 @@ JSON_DOCUMENT(api_data, API_DATA)
 JSON_DOCUMENT(api_agent, API_AGENT)
 
 #define API_STATUS(X) \
-    X##_ENUM(api_state, state, "That of its server, such as `running`, `starting` or `stopped`; `unknown` if that " \
-                               "does not answer.") \
+    X##_ENUM(api_state, state, "The state of its server, such as `running`, `starting` or `stopped`; `unknown` " \
+                               "if the server does not answer.") \
     X##_ENUM(api_role, role, "`primary`, `replica`, `standby_leader`, `promoted`, `demoted`, `uninitialized` or " \
                              "`witness`.") \
     X(TEXT, postmaster_start_time, "When its server started.") \
-    X(NUMBER, server_version, "Such as 170005.") \
+    X(NUMBER, server_version, "PostgreSQL's version, such as 170005.") \
     X##_STRUCT(api_xlog, xlog, "Its WAL positions, in bytes.") \
     X(U64, timeline, "Its timeline ID.") \
-    X(U64, foreign_timeline, "A timeline in the archive that is not this cluster's.") \
+    X(U64, foreign_timeline, "The highest timeline ID in the archive, if it is above the cluster's.") \
     X##_ENUM(api_state, replication_state, "`streaming` or `in archive recovery`.") \
     X##_LIST(api_sender, replication, "The rows of `pg_stat_replication`.") \
     X(FLAG, sync_standby, "It is a synchronous standby.") \
@@ -97,11 +97,11 @@ JSON_DOCUMENT(api_agent, API_AGENT)
     X(FLAG, cluster_unlocked, "It knows of no leader.") \
     X(FLAG, failsafe_mode_is_active, "The primary goes on without a majority.") \
     X(COUNT, dcs_last_seen, "Its last contact with a majority, in seconds since 1970.") \
-    X##_STRUCT(api_tags, tags, "Those of its configuration, including your own.") \
+    X##_STRUCT(api_tags, tags, "The tags of its configuration, including your own.") \
     X(ID, database_system_identifier, "PostgreSQL's system identifier, as a text.") \
     X(FLAG, pending_restart, "A changed parameter needs a restart.") \
     X(JSON, pending_restart_reason, "The `old_value` and `new_value` of each such parameter.") \
-    X##_STRUCT(api_scheduled_restart, scheduled_restart, "With the conditions of `POST /restart`.") \
+    X##_STRUCT(api_scheduled_restart, scheduled_restart, "A restart that is not due yet, with its conditions.") \
     X(FLAG, watchdog_failed, "Its watchdog could not be armed.") \
     X##_STRUCT(api_patroni, patroni, "Which member this is.") \
     X(TEXT, site, "Its site.") \

@@ -183,7 +183,8 @@ static const struct api_cluster *node_document(struct search *s, size_t i)
 
     if (s->documents[i].present)
         return &s->documents[i];
-    if (!s->nodes[i].asked || !cluster->done || cluster->err != 0 || cluster->status != 200 || !s->calls[2 * i + 1].done)
+    if (!s->nodes[i].asked || !cluster->done || cluster->err != 0 || cluster->status != 200 ||
+        !s->calls[2 * i + 1].done)
         return NULL;
     document = api_cluster_take(json_loads(buf_cstr(&cluster->answer), 0, NULL));
     if (document.members == NULL) {

@@ -190,7 +190,8 @@ static int reinit_ask(const struct cli *cli, struct selection *members)
 static void reinit_warn(const struct cli *cli, const struct api_member *primary)
 {
     static const char *const codes[] = {"pages_missing", "pages_damaged", "tablespace_missing", NULL};
-    document_auto struct api_findings answer = api_findings_take(primary != NULL ? member_get_json(cli, primary, "/findings") : NULL);
+    document_auto struct api_findings answer =
+        api_findings_take(primary != NULL ? member_get_json(cli, primary, "/findings") : NULL);
 
     EACH_OF(answer.findings, answer.findings_nr, finding) {
         if (same_text(finding->member, member_name(primary)) &&

@@ -734,12 +734,11 @@ static int configure_workers(struct restore *r)
         return cli_error(r->cli, "the cluster refuses the change: %s", buf_cstr(&call.answer));
     wait = wait_begin(r->cli, "the members to load the change", RELOAD_MS, PROCEDURE_POLL_MS);
     do {
-        json_t *answer = cli_get_json(r->cli, r->cluster.base, "/cluster");
+        struct api_cluster now = api_cluster_take(cli_get_json(r->cli, r->cluster.base, "/cluster"));
 
-        if (answer != NULL) {
-            json_document_close(&r->cluster.api);
-            r->cluster.api = api_cluster_take(answer);
-        }
+        json_document_close(now.present ? &r->cluster.api : &now);
+        if (now.present)
+            r->cluster.api = now;
         if (count(r, has_not_reloaded) == 0)
             return 0;
     } while (wait_again(&wait));

@@ -35,7 +35,8 @@ struct servers {
 
 static struct servers servers_of_member(const struct api_member *member)
 {
-    return (struct servers){.hosts = member->host, .port = member->port != 0 ? (int)member->port : 5432, .kind = SERVER_MEMBER};
+    return (struct servers){
+        .hosts = member->host, .port = member->port != 0 ? (int)member->port : 5432, .kind = SERVER_MEMBER};
 }
 
 /* Of the section standby_cluster. */
@@ -95,7 +96,8 @@ static const char *site_lack(const struct cli *cli, struct servers where, struct
 }
 
 /* Returns the exit code. A promotion must work when the other site is lost, so it refuses only a loss that it can see. */
-static int check_loss(const struct cli *cli, const struct api_member *leader, const json_t *remote, struct site there, bool demote)
+static int check_loss(const struct cli *cli, const struct api_member *leader, const json_t *remote, struct site there,
+                      bool demote)
 {
     struct site here = site_read(cli, servers_of_member(leader));
     const char *lack = NULL;
@@ -134,7 +136,8 @@ static void standby_wait(struct cli *cli, const char *name, bool demote, const c
             continue;
         leader = cluster_leader(&c);
         done = member_in_role(leader, demote ? API_STANDBY_LEADER : API_LEADER) && state_is_good(leader, demote);
-        previous = demote && leader != NULL && !same_text(member_name(leader), before) ? cluster_member(&c, before) : NULL;
+        previous =
+            demote && leader != NULL && !same_text(member_name(leader), before) ? cluster_member(&c, before) : NULL;
         if (previous != NULL) {
             snprintf(more, sizeof(more), ", previous leader state: '%.64s'", previous->state_text);
             done = done && state_is_good(previous, true);
@@ -198,7 +201,8 @@ static int standby_change(struct cli *cli, const char *name, const struct cluste
     bool demote = section != NULL, checks = !cli_flag(cli, "accept-data-loss"), sure = true;
     const json_t *remote = demote ? section : json_object_get(json_object_get(c->state, "config"), "standby_cluster");
     const struct api_member *leader = cluster_leader(c);
-    struct site there = checks && json_given(remote, "host") != NULL ? site_read(cli, servers_of_section(remote)) : (struct site){0};
+    struct site there =
+        checks && json_given(remote, "host") != NULL ? site_read(cli, servers_of_section(remote)) : (struct site){0};
     const char *lack;
     int rv;
 
@@ -213,7 +217,9 @@ static int standby_change(struct cli *cli, const char *name, const struct cluste
         return rv;
     standby_wait(cli, name, demote, member_name(leader));
     /* Clients have written since the check. The former primary runs again, and has all of that. */
-    lack = demote && there.system_id != 0 && !there.primary ? site_lack(cli, servers_of_section(remote), there, site_read(cli, servers_of_member(leader))) : NULL;
+    lack = demote && there.system_id != 0 && !there.primary
+               ? site_lack(cli, servers_of_section(remote), there, site_read(cli, servers_of_member(leader)))
+               : NULL;
     return lack == NULL ? 0 : cli_error(cli, "This cluster is demoted, but its last commits could be lost: %s. Do not "
                                              "promote the other cluster until it has them, or run `pgquorum "
                                              "promote-cluster` here to accept writes again", lack);

@@ -175,7 +175,8 @@ static void take_answers(struct recover *r, struct other *other, struct http_cal
         errmsg_set(other->doubt, "%s", calls[0].errmsg[0] != 0 ? calls[0].errmsg : err_text(err));
     other->quorum = cluster.quorum.value;
     other->blank = err == 0 && cluster.voters_nr == 0;
-    if (cluster.scope[0] != '\0' && strcmp(cluster.scope, r->cli->config->scope) != 0) /* another cluster has its address now */
+    /* Another cluster has its address now. */
+    if (cluster.scope[0] != '\0' && strcmp(cluster.scope, r->cli->config->scope) != 0)
         other->answers = other->quorum = false;
     if (((other->answers && err == 0) || err == ERR_AUTH) && foreign_to(r->cli, other->base, &r->ids)) {
         cli_say(r->cli, "Another cluster answers at the address of %s, %s.", other->name, other->base);

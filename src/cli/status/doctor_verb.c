@@ -162,7 +162,8 @@ static void check_own_file(struct doctor *d)
 
 static bool restores_have_ended(const struct doctor *d)
 {
-    document_auto struct api_procedures all = api_procedures_take(cli_get_json(d->cli, d->cluster->base, "/procedures"));
+    document_auto struct api_procedures all =
+        api_procedures_take(cli_get_json(d->cli, d->cluster->base, "/procedures"));
 
     return all.quorum &&
            !ANY_OF(all.procedures, all.procedures_nr, p, procedure_is_open(p) && same_text(p->kind, PROCEDURE_RESTORE));

@@ -281,7 +281,8 @@ static const char *if_removed(const struct forecast *f, const struct forecast_me
     return f->view.sync.needs_standby ? "commits are on one disk whenever the last standby is away" : NULL;
 }
 
-static struct api_prospect explain_row(struct json_pool *pool, const struct forecast *f, const struct forecast_member *m)
+static struct api_prospect explain_row(struct json_pool *pool, const struct forecast *f,
+                                       const struct forecast_member *m)
 {
     char text[EXPLAIN_LEN];
     enum obstacle obstacle = explain_obstacle(f, m, text);
@@ -336,7 +337,8 @@ static struct api_takeover takeover_document(struct json_pool *pool, const struc
     const struct forecast_member *self = FIRST_OF(f->members, f->members_nr, m, m->shown.self);
     const struct pg_facts *pg = f->view.pg;
     uint64_t commit_us = pg->wal_end_lsn != 0 ? pg->wal_end_commit_us : pg->replayed_us;
-    struct api_takeover takeover = {.present = true, .needs_recover = f->needs_recover, .last_primary = f->last_primary};
+    struct api_takeover takeover = {
+        .present = true, .needs_recover = f->needs_recover, .last_primary = f->last_primary};
     struct takeover_candidate c;
 
     takeover.candidate = forecast_takeover(f, NULL, &c) ? json_pool_copy(pool, c.peer.name) : "";

@@ -21,7 +21,8 @@ static struct api_xlog document_xlog(struct json_pool *pool, const struct pg_fac
         xlog.location = json_known((int64_t)facts->flush_lsn);
         return xlog;
     }
-    xlog.received_location = json_known((int64_t)(facts->received_lsn != 0 ? facts->received_lsn : facts->replayed_lsn));
+    xlog.received_location =
+        json_known((int64_t)(facts->received_lsn != 0 ? facts->received_lsn : facts->replayed_lsn));
     xlog.replayed_location = json_known((int64_t)facts->replayed_lsn);
     xlog.replayed_timestamp = facts->replayed_us == 0 ? "" : json_pool_text(pool, json_time(facts->replayed_us, ' '));
     xlog.paused = json_decided(facts->replay_paused);
@@ -30,7 +31,8 @@ static struct api_xlog document_xlog(struct json_pool *pool, const struct pg_fac
 
 static void document_senders(struct api_status *doc, const struct pg_facts *facts)
 {
-    struct api_sender *rows = facts->senders_nr > 0 ? json_pool_array(&doc->pool, facts->senders_nr, sizeof(*rows)) : NULL;
+    struct api_sender *rows =
+        facts->senders_nr > 0 ? json_pool_array(&doc->pool, facts->senders_nr, sizeof(*rows)) : NULL;
 
     if (rows == NULL)
         return;

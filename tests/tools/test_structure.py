@@ -35,6 +35,14 @@ CALLED_FROM_BELOW = {
     "cli/setup/defaults.c": {"config"},
     "cli/status/list.c": {"client"},
 }
+# These compare a state or a role that is not of a declared document.
+OTHER_STATES = {
+    "src/agent/primary_tasks.c", "src/agent/sync/arrival.c", "src/agent/sync/synchronous.c",  # of a walsender
+    "src/agent/findings/fencing.c",  # of the watchdog
+    "src/agent/postgres/callbacks.c",  # a callback's argument
+    "src/http/api/api_tokens.c",  # of a token
+    "src/cli/client/members.c", "src/cli/status/dsn_verb.c", "src/cli/status/query_verb.c",  # the option --role
+}
 
 
 @functools.cache
@@ -158,6 +166,39 @@ def test_one_module_makes_the_blocking_logins():
         "cli/database/stage.c",  # reads the server's own settings
         "cli/status/query_verb.c",  # the user's session
     }
+
+
+def sources_with(pattern):
+    """The sources and headers outside api/ that match."""
+    paths = [path for top in ("src", "include") for path in (ROOT / top).rglob("*.[ch]")
+             if not path.is_relative_to(ROOT / "src/api") and not path.is_relative_to(ROOT / "include/pgquorum/api")]
+    return {str(path.relative_to(ROOT)) for path in paths if re.search(pattern, path.read_text())}
+
+
+def test_the_cli_keeps_no_raw_cluster():
+    struct = (ROOT / "src/cli/internal.h").read_text().split("struct cluster {")[1].split("};")[0]
+    assert "struct api_cluster api;" in struct
+    assert re.findall(r"json_t \*(\w+)", struct) == ["state"]
+
+
+def test_no_function_takes_a_member_as_json():
+    found = sources_with(r"[(,]\s*(?:const )?json_t \*(?:members?|leader|primary|standby|cluster)\s*[,)]")
+    assert found == {"src/jobs/compare/compare.c"}  # a row of that job's input
+
+
+def test_each_declared_answer_is_decoded_where_it_is_fetched():
+    undecoded = r'(?:json_auto_t|json_t) \*\w+ =(?:(?!_take\()[^;])*"/(?:cluster|patroni|explain|findings|procedures)"'
+    assert sources_with(undecoded) == set()
+
+
+def test_no_state_or_role_is_compared_with_a_literal():
+    """Use the enums of include/pgquorum/api/."""
+    texts = "".join((ROOT / "src" / name).read_text() for name in ("api/states.c", "api/procedure.c", "raft/status.c"))
+    words = "|".join(re.findall(r'\[(?:API|PG|ROLE)_\w+\] = \{?"([^"]+)"', texts))
+    assert {"unreachable", "stopped", "primary", "parked"} <= set(words.split("|"))
+    compare = r"\b(?:member_is|same_text|strcmp)\([^;\n]*"
+    assert sources_with(rf'{compare}(?:state|role)(?:_text[^;,]*|"\)?), "(?:{words})"') == set()
+    assert sources_with(rf'(?:same_text|strcmp)\([^;,]*(?:state|role), "(?:{words})"') == OTHER_STATES
 
 
 def test_one_function_deletes_data():

@@ -31,9 +31,9 @@ static json_t *fetch_list(struct rig *rig, const char *key)
     return list;
 }
 
-static void set_state(struct rig *rig, const char *state)
+static void set_state(struct rig *rig, enum api_state state)
 {
-    snprintf(rig->agent.members[1].state, sizeof(rig->agent.members[1].state), "%s", state);
+    rig->agent.members[1].state = state;
 }
 
 static const char *text_of(const json_t *list, size_t i, const char *key)
@@ -49,9 +49,9 @@ static void test_a_change_is_one_event(void **state)
     (void)state;
     rig_open(&rig);
     rig_start(&rig);
-    set_state(&rig, "streaming");
+    set_state(&rig, API_STREAMING);
     pass_time(&rig, 1000);
-    set_state(&rig, "stopping");
+    set_state(&rig, api_state_of(PG_STOPPING));
     pass_time(&rig, 1000);
     pass_time(&rig, 1000);
     events = fetch_list(&rig, "events");
@@ -169,9 +169,9 @@ static void test_a_loss_has_the_time_of_the_last_contact(void **state)
     (void)state;
     rig_open(&rig);
     rig_start(&rig);
-    set_state(&rig, "streaming");
+    set_state(&rig, API_STREAMING);
     pass_time(&rig, 1000); /* the first sample */
-    set_state(&rig, "unreachable");
+    set_state(&rig, API_UNREACHABLE);
     shows_for(&rig, lost, 8);
     assert_int_equal(count_events(&rig, "to"), 0);
     lost.in_grace = false;
@@ -194,16 +194,16 @@ static void test_what_this_node_has_missed_is_no_event(void **state)
     (void)state;
     rig_open(&rig);
     rig_start(&rig);
-    set_state(&rig, "unreachable"); /* as at every start */
+    set_state(&rig, API_UNREACHABLE); /* as at every start */
     pass_time(&rig, 1000);
-    set_state(&rig, "streaming");
+    set_state(&rig, API_STREAMING);
     pass_time(&rig, 1000);
     rig.agent.quorum = false;
-    set_state(&rig, "unreachable");
+    set_state(&rig, API_UNREACHABLE);
     shows_for(&rig, alone, 60);
     rig.agent.quorum = true;
     rig.agent.dynconf.pause = true;
-    set_state(&rig, "running");
+    set_state(&rig, API_RUNNING);
     pass_time(&rig, 1000);
     assert_null(rig.http->activity.events);
     rig_close(&rig);
@@ -272,7 +272,7 @@ static void test_unknown_lag_is_left_out(void **state)
     (void)state;
     rig_open(&rig);
     rig_start(&rig);
-    set_state(&rig, "unreachable");
+    set_state(&rig, API_UNREACHABLE);
     pass_time(&rig, 10000);
     rig.agent.quorum = false;
     pass_time(&rig, 10000);
@@ -298,7 +298,7 @@ static void test_the_lists_are_bounded(void **state)
     rig_open(&rig);
     rig_start(&rig);
     for (unsigned i = 0; i < 200; i++) {
-        set_state(&rig, i % 2 == 0 ? "starting" : "streaming");
+        set_state(&rig, i % 2 == 0 ? API_STARTING : API_STREAMING);
         pass_time(&rig, 10000);
     }
     events = fetch_list(&rig, "events");

@@ -292,7 +292,7 @@ static void test_a_crowded_minute_keeps_what_matters(void **state)
     }
     json_add(json_array_get(load, 0), "blocks", json_true());
     for (int i = 0; i < 200; i++) {
-        snprintf(rig.agent.members[1].state, NAME_LEN, "%s", i % 2 == 0 ? "stopping" : "starting");
+        rig.agent.members[1].state = api_state_of(i % 2 == 0 ? PG_STOPPING : PG_STARTING);
         activity_note(rig.http, &judgement);
     }
     run_for(55, 10, load);

@@ -98,7 +98,7 @@ JSON_DOCUMENT(api_timeline_gap, API_TIMELINE_GAP)
     X##_LIST(api_site, sites, "The sites, if members have any.") \
     X##_LIST(api_timeline_gap, timeline_gaps, "Findings about the answering member's timelines.") \
     X(BOOL, quorum, "It has a majority.") \
-    X(COUNT, age_ms, "The age of its knowledge.")
+    X(NUMBER, age_ms, "The age of its knowledge; -1 if that is unknown.")
 JSON_DOCUMENT(api_explanation, API_EXPLANATION)
 /* clang-format on */
 

@@ -10,6 +10,7 @@
 
 #include <string.h>
 #include <strings.h>
+#include <sys/param.h>
 
 /* Finding nodes (decisions.md "Finding and using nodes from the CLI"): everybody whose address is
  * known is asked at once for /cluster and /state. An answer of a node that sees a quorum wins at
@@ -367,7 +368,7 @@ static bool node_better(struct search *s, size_t one, size_t other)
         return false;
     if (document_blank(a) != document_blank(b))
         return document_blank(b);
-    return a->age_ms.value < b->age_ms.value;
+    return MAX(a->age_ms.value, 0) < MAX(b->age_ms.value, 0);
 }
 
 /* Index of the best answer, nodes_nr when there is none. */

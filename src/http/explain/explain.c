@@ -398,7 +398,7 @@ void api_explain(struct http_request *r)
     answer.sites = sites_document(pool, f, &answer.sites_nr);
     timeline_gaps_add(&answer, f->view.name, &agent_facts(r->http->agent)->timelines);
     answer.quorum = f->view.raft.quorum;
-    answer.age_ms = agent_age_ms(r->http->agent);
+    answer.age_ms = json_known((int64_t)agent_age_ms(r->http->agent));
     reply_json(r, 200, NULL, api_explanation_json(&answer));
     free(f);
 }

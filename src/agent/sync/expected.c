@@ -65,11 +65,12 @@ static bool may_follow(const struct ha_view *v, const struct ha_peer *p, bool is
 }
 
 /* A standby connects only when it has replayed all WAL that it has, so its replay counts too. A connected one advances
- * unless arrival.h finds that it has stalled. Once it is past the fork, it has no more reason to withhold itself. */
+ * unless arrival.h finds that it has stalled. Once it is past the fork, it has no more reason to withhold itself,
+ * unless the archive has led it there: it is then compared only after its replay (fork_gate.h). */
 static bool advances(const struct expected_standby *s, const struct ha_view *v, const struct ha_peer *p)
 {
     bool has_position = p->running && (p->obstacles & OBSTACLE_BIT(OBSTACLE_STALE_POSITION)) == 0;
-    bool is_before_fork = has_position && p->timeline < v->pg->timeline;
+    bool may_be_withheld = has_position && (p->timeline < v->pg->timeline || p->restores);
     bool starts_after_switchover = v->lock.requested && (p->obstacles & OBSTACLE_BIT(OBSTACLE_BUSY)) != 0;
     bool starts_after_upgrade = s->phase == EXPECTED_FOLLOWING && !p->running &&
                                 v->now_ms < s->since_ms + UPGRADE_SLOTS_MS && ha_view_upgrade_carries_slots(v);
@@ -78,7 +79,7 @@ static bool advances(const struct expected_standby *s, const struct ha_view *v, 
         return false;
     if (starts_after_switchover || starts_after_upgrade)
         return true;
-    return (p->sync_usable || is_before_fork) && (is_connected(v, p) || p->lsn + p->replayed_lsn != s->position);
+    return (p->sync_usable || may_be_withheld) && (is_connected(v, p) || p->lsn + p->replayed_lsn != s->position);
 }
 
 /* ---- the phases ---- */

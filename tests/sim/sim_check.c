@@ -60,6 +60,7 @@ struct sim_check {
     struct list lost;                       /* ids of Raft directories that are gone */
     size_t lost_nr;
     struct state_sync sync;     /* as of `index` */
+    uint64_t sync_epoch;        /* of the lock when the set last became active */
     uint64_t sync_off_index;    /* greatest at which an agent has seen the mode off */
     struct sim_pos sync_began;  /* what was promised when the set last became active, as by a restore */
     bool sync_changed;          /* since S13 was looked at last, ... */
@@ -161,6 +162,11 @@ bool sim_check_sealed(const struct sim *s)
 bool sim_check_synchronous(const struct sim *s)
 {
     return s->check->sync.active;
+}
+
+bool sim_check_synchronous_in(const struct sim *s, uint64_t epoch)
+{
+    return s->check->sync.active && epoch >= s->check->sync_epoch;
 }
 
 const struct state_sync *sim_check_set(const struct sim *s)
@@ -677,6 +683,8 @@ static void check_newest(struct sim_node *n, const struct state *state)
             !takes_back_unused_set(s, state))
             sim_fail(s, "S13: the synchronous set was given up, and nobody has switched the mode off");
         say_sync(s, &state->sync);
+        if (!c->sync.active)
+            c->sync_epoch = state->lock.epoch;
         c->sync = state->sync;
         c->sync_changed = true;
         if (!c->sync.active)

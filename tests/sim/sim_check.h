@@ -59,6 +59,8 @@ bool sim_check_sealed(const struct sim *s);
 /* Its server runs on although agent and guard were killed: only its standbys keep it from acknowledging commits. */
 bool sim_check_unfenced(const struct sim_node *n);
 bool sim_check_synchronous(const struct sim *s);
+/* False for a primary that had lost the lock before the mode was turned on. */
+bool sim_check_synchronous_in(const struct sim *s, uint64_t epoch);
 const struct state_sync *sim_check_set(const struct sim *s); /* the newest synchronous set */
 bool sim_check_paused(const struct sim *s);
 /* Of the true state at that log index, with the lowest bit set; 0: no node was seen there. */

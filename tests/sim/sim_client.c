@@ -183,7 +183,7 @@ void sim_clients_acknowledged(struct sim_pg *pg)
                      c->acked)) { /* it was begun in time, on a line that is given up */
         c->losses++;
         c->lost_bytes += SIM_PG_RECORD;
-        if (sim_check_synchronous(s))
+        if (sim_check_synchronous_in(s, pg->epoch))
             sim_fail(s,
                      "S3: %s acknowledged a synchronous commit beside the line of a newer primary",
                      pg->node->name);

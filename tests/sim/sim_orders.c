@@ -92,9 +92,28 @@ static bool needs_primary(const struct sim_node *n)
     return (self.obstacles & lasting) != 0 || view.pg->data == PG_DATA_EMPTY || view.pg->data == PG_DATA_HALF;
 }
 
+static bool is_discarded(const struct sim_node *n)
+{
+    struct ha_view view;
+
+    if (!n->agent_up)
+        return false;
+    agent_view(n->agent, &view);
+    return transition_discards(&view.transition, ha_view_timeline(&view));
+}
+
+/* As `explain` does, the operator passes over data that a restore has discarded, and the commits in it. */
+static bool has_wanted_commits(const struct sim_node *n)
+{
+    const struct sim *s = n->sim;
+
+    return !is_discarded(n) && (sim_wal_has(&s->wals, sim_pg_durable(&n->pg), s->clients.acked_sync) ||
+                                ANY_OF(s->nodes, s->nodes_nr, other, is_discarded(other)));
+}
+
 static bool serves_better(const struct sim_node *n, const struct sim_node *best)
 {
-    return !needs_primary(n) && sim_wal_has(&n->sim->wals, sim_pg_durable(&n->pg), n->sim->clients.acked_sync) &&
+    return !needs_primary(n) && has_wanted_commits(n) &&
            (best == NULL || sim_pg_end(&n->pg) > sim_pg_end(&best->pg));
 }
 

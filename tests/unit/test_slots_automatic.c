@@ -593,7 +593,8 @@ static void test_a_new_declaration_creates_no_slot_that_has_existed(void **state
             declared();
         fail_over(true);
         r.pg.slots_nr = 0;
-        r.state.status = (struct state_status){.slots_nr = way == 1 ? 2 : 1, .slots = {{"n2"}, {"cdc", .lsn = MB}}};
+        r.state.status =
+            (struct state_status){.slots_nr = way == 1 ? 2 : 1, .slots = {{.name = "n2"}, {.name = "cdc", .lsn = MB}}};
         r.view.promotion.former = way == 2 ? &former : NULL;
         r.view.lost_undeclared = way == 3 ? lost : NULL;
         r.view.inherited = way == 4;

@@ -1044,13 +1044,13 @@ static void check_sites(const struct walk *k, const struct world *w, const struc
     if (mode->sites != SITES_STANDBY || !w->open)
         return;
     if (sets)
-        assert_int_equal(r.names & remote & ~w->record.standbys, 0);
+        assert_int_equal(r.names & remote & ~(unsigned)w->record.standbys, 0);
     /* While all stream and have caught up, dropping the standby site never leaves the record without a successor. */
     for (unsigned i = 0; i < k->nodes; i++) {
         if (i != w->primary && (!(w->streaming & 1u << i) || pos_compare(w->pos[i], w->pos[w->primary]) != 0))
             return;
     }
-    if (step->action == SYNC_PUBLISH && home != 0 && (w->record.standbys & remote & ~next.standbys) != 0 &&
+    if (step->action == SYNC_PUBLISH && home != 0 && (w->record.standbys & remote & ~(unsigned)next.standbys) != 0 &&
         has_successor(&w->record) && (w->loaded.names & ~w->record.standbys) == 0 &&
         w->loaded.n + w->record.quorum >= __builtin_popcount(w->record.standbys))
         assert_true(has_successor(&next));

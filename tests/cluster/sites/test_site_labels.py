@@ -98,7 +98,9 @@ def test_promoted(make_cluster):
 def test_a_leader_of_the_last_release_gets_no_site(make_cluster):
     cluster = labelled(make_cluster)
     leader = cluster.nodes[0]
+    present = leader.rest("/state")[1]["members/n1"]["version"]
     use(leader, install(cluster, LAST))
+    wait_for(lambda: leader.rest("/state")[1]["members/n1"]["version"] != present, "its record")
     assert cluster.settle() is leader
     when = (datetime.now(UTC) + timedelta(hours=1)).isoformat()
     result = run([cluster.binary, "-c", leader.config_path, "switchover", "--site", "west", "--force",

@@ -105,6 +105,11 @@ class Reader:
         wait_for(lambda: all(host.succeeds("pgquorum health may-stop") for host in self.members), "a healthy cluster")
         return wait_streaming(self.members)
 
+    def make_node1_primary(self):
+        if self.settle() is not self.members[0]:
+            self.members[0].run("pgquorum switchover --candidate node1 --force")
+            assert self.settle() is self.members[0]
+
     def turn_the_page(self):
         assert not self.broken, "an earlier page has left the cluster unhealthy"
         self.broken = True
@@ -113,9 +118,7 @@ class Reader:
             if spare.name in self.members[1].members():
                 spare.run("pgquorum leave --force")
             spare.run("pgquorum reset --dissolve --force; rm -rf /var/lib/postgresql/*/pgquorum")
-        if self.settle() is not self.members[0]:
-            self.members[0].run("pgquorum switchover --candidate node1 --force")
-            assert self.settle() is self.members[0]
+        self.make_node1_primary()
         self.members[0].sql("\\c app\ndrop publication if exists app")  # slots.md's
         for host in self.site.hosts:
             host.run(f"rm -f {HOME}/.variables")
@@ -130,7 +133,8 @@ class Reader:
             self.hosts[name].run("systemctl stop pgquorum")
 
     def lose_in_pause(self):
-        self.settle().run("pgquorum pause --wait")
+        self.make_node1_primary()  # the page has begun with a switchover
+        self.members[0].run("pgquorum pause --wait")
         self.lose("node1")
 
     def lose_majority(self):

@@ -102,6 +102,7 @@ add_library(cli STATIC
   database/subscription.c
   database/tables.c
   database/tool.c
+  database/unvalidated.c
   join/bucket_ca.c
   join/checks.c
   join/needs.c

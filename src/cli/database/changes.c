@@ -146,6 +146,31 @@ static json_t *find_replaced(const struct follow *f)
     return replaced;
 }
 
+/* The worker finds a table by the name that it had at the source when the row was written, and fails for ever if there
+ * is none. But it skips the rows of a table that the subscription does not list. So a renamed table gets an empty
+ * stand-in with its columns' names. That counts as a definition which the source no longer has, so --finish drops it,
+ * and copies the table like a new one. */
+static void plan_stand_ins(struct import *im)
+{
+    static const char published_sql[] =
+        "SELECT name, format('CREATE TABLE %s ();', name), (SELECT format('ALTER TABLE %s %s', name,"
+        "  string_agg(format('ADD IF NOT EXISTS %I text', attname), ', '))"
+        "  FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped)"
+        " FROM pg_publication p JOIN pg_publication_rel ON prpubid = p.oid JOIN pg_class c ON c.oid = prrelid"
+        " JOIN pg_namespace n ON n.oid = relnamespace, format('%I.%I', nspname, relname) name WHERE pubname = $1";
+    struct follow *f = &im->follow;
+    result_auto *published = DB_ROWS(&im->source.server, published_sql, f->name);
+
+    json_replace(&f->stand_ins, json_array());
+    for (int i = 0; i < PQntuples(published); i++) {
+        if (json_object_get(f->catalog, PQgetvalue(published, i, 0)) != NULL)
+            continue;
+        json_object_set_new_nocheck(f->definitions, PQgetvalue(published, i, 1), json_false());
+        json_array_append_new(f->stand_ins, json_string_nocheck(PQgetvalue(published, i, 1)));
+        json_array_append_new(f->stand_ins, json_string_nocheck(PQgetvalue(published, i, 2)));
+    }
+}
+
 /* Compares the OID and the xmin, and not the tables. */
 static bool is_same_publication(const char *before, const char *now)
 {
@@ -184,6 +209,7 @@ void changes_find(struct import *im)
     check_settings(im);
     json_replace(&f->catalog_now, read_catalog(im));
     json_replace(&f->statements, read_statements(im, im->source.exclusions));
+    plan_stand_ins(im);
     if (db_failed(im->setup))
         return;
     replaced = find_replaced(f);
@@ -249,9 +275,9 @@ static void keep_worker_out(struct import *im)
 }
 
 /* Runs those that succeed, again and again, and returns the others. */
-static json_t *drop_in_any_order(struct import *im, json_t *drops)
+static json_t *run_in_any_order(struct import *im, json_t *statements)
 {
-    json_t *waiting = json_incref(drops);
+    json_t *waiting = json_incref(statements);
     size_t before;
 
     do {
@@ -272,25 +298,25 @@ static json_t *drop_in_any_order(struct import *im, json_t *drops)
 /* The saved state says first that these are undone, so they are made again if the source gets them back. */
 void changes_loosen(struct import *im)
 {
-    json_auto_t *drops = json_array();
+    json_auto_t *statements = json_copy(im->follow.stand_ins);
 
     EACH_PAIR(im->follow.differences.loosenings, sql, drop) {
         json_object_set_new_nocheck(im->follow.definitions, sql, json_false());
-        json_array_append(drops, drop);
+        json_array_append(statements, drop);
     }
-    if (json_array_size(drops) == 0)
+    if (json_array_size(statements) == 0)
         return;
     record_save_state(im);
     begin(im);
     keep_worker_out(im);
-    json_decref(drop_in_any_order(im, drops));
+    json_decref(run_in_any_order(im, statements));
     end(im, "COMMIT");
 }
 
 /* A partition may have been detached already. If it is still attached, its DROP fails too. */
 static void drop_gone(struct import *im)
 {
-    json_auto_t *failed = drop_in_any_order(im, im->follow.differences.drops);
+    json_auto_t *failed = run_in_any_order(im, im->follow.differences.drops);
 
     EACH_ITEM(failed, item) {
         const char *sql = json_string_value(item);
@@ -346,12 +372,14 @@ static void renew(struct import *im, json_t **list, bool (*belongs)(const char *
 
 void changes_bring(struct import *im)
 {
-    bool has_definitions = im->follow.differences.any, has_rows = !im->follow.rehearses;
+    bool has_definitions = im->follow.differences.any;
+    bool has_rows = !im->follow.rehearses && json_array_size(im->follow.tables) > 0;
+    json_auto_t *lifted = NULL;
 
-    if (has_definitions || json_array_size(im->follow.tables) > 0)
+    if (has_definitions || has_rows)
         begin(im);
     if (has_definitions) {
-        setup_say(im->setup, "%s the changed definitions.", has_rows ? "Bringing" : "Trying");
+        setup_say(im->setup, "%s the changed definitions.", im->follow.rehearses ? "Trying" : "Bringing");
         keep_worker_out(im);
     }
     if (has_rows)
@@ -360,11 +388,18 @@ void changes_bring(struct import *im)
         drop_gone(im);
         add(im, ADD_BEFORE_ROWS);
     }
+    if (has_definitions || has_rows)
+        lifted = unvalidated_lift(im);
     if (has_rows)
         tables_copy(im);
-    if (has_definitions) {
+    if (has_definitions)
         add(im, ADD_AS_ATTACHMENT);
+    unvalidated_restore(im, lifted);
+    if (has_definitions)
         add(im, ADD_LAST);
+    if (has_definitions || has_rows)
+        unvalidated_validate_heirs(im);
+    if (has_definitions) {
         DB_RUN(&im->loader, "SET search_path = public");
         renew(im, &im->forced, forces_rows);
         renew(im, &im->postponed, statement_is_postponed);

@@ -226,9 +226,19 @@ static const import_step importing[] = {
 
 /* The handover is tried here too, so that it is unlikely to fail when the application is stopped. */
 static const import_step following[] = {
-    roles_create, follow_await_agents, publisher_begin,     changes_remember,
-    source_dump,  load_dump,           source_compare_rows, analyze,
-    handover_try, slot_check,          subscription_start,  follow_report,
+    roles_create,
+    follow_await_agents,
+    publisher_begin,
+    changes_remember,
+    source_dump,
+    load_dump,
+    source_compare_rows,
+    unvalidated_validate_heirs,
+    analyze,
+    handover_try,
+    slot_check,
+    subscription_start,
+    follow_report,
     NULL,
 };
 
@@ -321,6 +331,7 @@ static void import_close(struct import *im)
     json_decref(im->follow.transactions);
     json_decref(im->follow.statements);
     json_decref(im->follow.catalog_now);
+    json_decref(im->follow.stand_ins);
     json_decref(im->follow.tables);
     differences_free(&im->follow.differences);
     buf_close(&im->follow.conninfo);

@@ -131,6 +131,7 @@ struct follow {
     json_t *statements;   /* the source's definitions now, in the dump's order */
     json_t *catalog_now;
     struct differences differences; /* between `definitions` and `statements` */
+    json_t *stand_ins;              /* statements that create those of renamed tables; see changes.c */
     json_t *tables;                 /* to be compared or copied; see tables.c */
     bool is_bringing;               /* the loader is in the transaction that brings those two */
     json_t *sequences;              /* what omitted.c has read */
@@ -481,7 +482,8 @@ bool slot_forget(struct import *im);
 void changes_remember(struct import *im);
 /* Sets follow.differences and follow.tables, or refuses a change that cannot be brought. */
 void changes_find(struct import *im);
-/* Removes at once what the source no longer has, and what could keep the worker from applying its rows. */
+/* Removes at once what the source no longer has, and what could keep the worker from applying its rows. Creates the
+ * stand-ins. */
 void changes_loosen(struct import *im);
 /* Begins the loader's transaction, if there is anything to bring, and brings it. A rehearsal brings no rows. */
 void changes_bring(struct import *im);
@@ -492,6 +494,8 @@ void changes_end(struct import *im);
 
 /* ---- tables.c ---- */
 
+/* Sets the formats in which a session prints values. */
+extern const char tables_formats_sql[];
 /* Of the tables that --finish compares even if nothing has changed. */
 uint64_t tables_lookalikes_size(struct import *im);
 /* Sets follow.tables. `doubt` is a reason to compare all, or NULL. */
@@ -501,6 +505,15 @@ void tables_compare(struct import *im);
 void tables_clear(struct import *im);
 void tables_copy(struct import *im);
 void tables_check_unchanged(struct import *im);
+
+/* ---- unvalidated.c ---- */
+
+/* Drops the NOT VALID constraints that would keep a table from being copied or attached. Returns the statements that
+ * restore them. */
+json_t *unvalidated_lift(struct import *im);
+void unvalidated_restore(struct import *im, const json_t *restoring);
+/* Validates each inherited constraint that is valid only at the source. */
+void unvalidated_validate_heirs(struct import *im);
 
 /* ---- rehearsal.c ---- */
 

@@ -1,6 +1,6 @@
 /* The tables whose rows `database import --finish` (import.h) compares or copies. Each item of follow.tables has
- * "name", "columns" as COPY names them, "bytes", the "reason", whether to "copy" it, and the "digest" of the rows that
- * the source has sent. One that is "created" does not exist here until its definition is brought.
+ * "name", the source's "oid", "columns" as COPY names them, "bytes", the "reason", whether to "copy" it, and the
+ * "digest" of the rows that the source has sent. One that is "created" gets its definition when that is brought.
  *
  * One reason needs no change at the source. Without a primary key, the identity FULL makes the worker take the first
  * row that is equal to the source's old one. But equal values need not be the same: 1.0 and 1.00, '1 day' and
@@ -71,9 +71,10 @@ static void add_table(struct import *im, const PGresult *candidates, int row, co
     const char *name = PQgetvalue(candidates, row, NAME);
     json_t *table = json_object();
 
-    if (result_flag(candidates, row, IS_FOLLOWED))
+    if (result_flag(candidates, row, IS_FOLLOWED) && json_object_get(im->follow.catalog, name) != NULL)
         refuse_changed_columns(im, name, result_text(details, 0, 2));
     json_add(table, "name", json_string_nocheck(name));
+    json_add_text(table, "oid", PQgetvalue(candidates, row, OID));
     json_add(table, "columns", json_string_nocheck(result_text(details, 0, 0)));
     json_add(table, "bytes", json_integer((json_int_t)result_number(details, 0, 1)));
     json_add_text(table, "reason", reason);
@@ -115,7 +116,7 @@ void tables_choose(struct import *im, const char *doubt)
 
 /* Both servers then print a value alike, and the loader reads it rightly with any settings of its own. Only money needs
  * the source's locale on both sides. */
-static const char formats_sql[] =
+const char tables_formats_sql[] =
     "SELECT set_config(name, value, false) FROM (VALUES ('DateStyle', 'ISO'), ('IntervalStyle', 'postgres'),"
     " ('TimeZone', 'UTC'), ('extra_float_digits', '3'), ('bytea_output', 'hex')) s (name, value)";
 
@@ -135,8 +136,8 @@ void tables_compare(struct import *im)
     struct db *there = &im->source.server, *here = &im->superuser;
     result_auto *money = DB_ROWS(there, "SHOW lc_monetary");
 
-    DB_RUN(there, formats_sql);
-    DB_RUN(here, formats_sql);
+    DB_RUN(there, tables_formats_sql);
+    DB_RUN(here, tables_formats_sql);
     PQclear(DB_TRY(here, "SELECT set_config('lc_monetary', $1, false)", result_text(money, 0, 0)));
     EACH_ITEM(im->follow.tables, table) {
         if (member_flag(table, "copy") || db_failed(im->setup))
@@ -189,57 +190,13 @@ static void copy_table(struct import *im, json_t *table)
         PQclear(load_try(im, buf_cstr(&analyze)));
 }
 
-/* Each row has a statement, and whether it runs before the COPY into $1 or after it. An inherited constraint can be
- * dropped only at its origin, so the other heirs in which it was valid are validated again. */
-static const char unvalidated_sql[] =
-    "WITH RECURSIVE line (member, height) AS (SELECT $1::regclass::oid, 1"
-    "  UNION SELECT inhparent, height + 1 FROM pg_inherits JOIN line ON inhrelid = member),"
-    " bearer (id, kind, name, height) AS (SELECT c.oid, 'TABLE', conrelid::regclass::text, max(height)"
-    "  FROM pg_constraint c JOIN line ON conrelid = member WHERE conislocal AND conname IN ("
-    "   SELECT conname FROM pg_constraint WHERE conrelid = $1::regclass AND NOT convalidated) GROUP BY 1, 3"
-    "  UNION ALL SELECT c.oid, 'DOMAIN', contypid::regtype::text, 1 FROM pg_constraint c"
-    "  JOIN pg_type t ON t.oid = contypid WHERE pg_get_userbyid(typowner) = current_user)"
-    " SELECT statement, step < 0 FROM bearer JOIN pg_constraint c ON c.oid = id, LATERAL ("
-    "  SELECT -height, 0, format('ALTER %s %s DROP CONSTRAINT %I', kind, name, conname)"
-    "  UNION ALL SELECT height, 0,"
-    "   format('ALTER %s %s ADD CONSTRAINT %I %s', kind, name, conname, pg_get_constraintdef(id))"
-    "  UNION ALL SELECT height, 1, format('COMMENT ON CONSTRAINT %I ON %s %s IS %L', conname, nullif(kind, 'TABLE'),"
-    "   name, obj_description(id, 'pg_constraint'))"
-    "  UNION ALL SELECT height, 2, format('ALTER TABLE %s VALIDATE CONSTRAINT %I', heir.conrelid::regclass, c.conname)"
-    "   FROM pg_constraint heir WHERE heir.conname = c.conname AND heir.contype = c.contype AND heir.convalidated"
-    "   AND heir.coninhcount > 0) s (step, turn, statement)"
-    " WHERE contype IN ('c', 'n') AND NOT convalidated ORDER BY step, turn";
-
-static void run_around_copy(struct import *im, const PGresult *statements, bool is_before)
-{
-    for (int i = 0; i < PQntuples(statements); i++) {
-        if (result_flag(statements, i, 1) == is_before)
-            DB_RUN(&im->loader, PQgetvalue(statements, i, 0));
-    }
-}
-
-/* Old rows may violate a constraint that is NOT VALID, but COPY checks it. */
-static void copy_without_unvalidated(struct import *im, json_t *table)
-{
-    result_auto *statements = NULL;
-
-    DB_RUN(&im->loader, "SAVEPOINT formats");
-    DB_RUN(&im->loader, formats_sql);
-    statements = DB_ROWS(&im->loader, unvalidated_sql, member_text(table, "name"));
-    DB_RUN(&im->loader, "ROLLBACK TO formats");
-    DB_RUN(&im->loader, "RELEASE formats");
-    run_around_copy(im, statements, true);
-    copy_table(im, table);
-    run_around_copy(im, statements, false);
-}
-
 void tables_copy(struct import *im)
 {
     EACH_ITEM(im->follow.tables, table) {
         if (!member_flag(table, "copy") || db_failed(im->setup))
             continue;
         setup_say(im->setup, "    copying %s", member_text(table, "name"));
-        copy_without_unvalidated(im, table);
+        copy_table(im, table);
     }
 }
 

@@ -109,6 +109,56 @@ def test_the_details_of_a_definition_are_brought(node):
         assert contents(node, "--create") == contents(source, "--create")
 
 
+# The rows with -5 violate `plus`. It is valid in the heirs that are named late.
+HEIRS = """CREATE TABLE base (id int PRIMARY KEY, n int); CREATE TABLE kid (PRIMARY KEY (id)) INHERITS (base);
+CREATE TABLE grandkid (PRIMARY KEY (id)) INHERITS (kid); CREATE TABLE other (PRIMARY KEY (id)) INHERITS (base);
+CREATE TABLE whole (id int PRIMARY KEY, n int) PARTITION BY LIST (id);
+CREATE TABLE part PARTITION OF whole FOR VALUES IN (1);
+CREATE TABLE bare PARTITION OF whole FOR VALUES IN (4) PARTITION BY LIST (id);
+INSERT INTO kid VALUES (1, -5); INSERT INTO grandkid VALUES (1, -5); INSERT INTO whole VALUES (1, -5);
+ALTER TABLE base ADD CONSTRAINT plus CHECK (n > 0) NOT VALID;
+ALTER TABLE whole ADD CONSTRAINT plus CHECK (n > 0) NOT VALID;
+COMMENT ON CONSTRAINT plus ON base IS 'origin'; COMMENT ON CONSTRAINT plus ON other IS 'heir';
+CREATE TABLE late_kid (PRIMARY KEY (id)) INHERITS (base); CREATE TABLE late_part PARTITION OF whole FOR VALUES IN (2);
+INSERT INTO late_kid VALUES (2, 5); INSERT INTO whole VALUES (2, 5)"""
+CHECKS = """SELECT conrelid::regclass::text, conname, convalidated, conislocal, coninhcount FROM pg_constraint
+    WHERE contype = 'c' AND conrelid >= 16384 ORDER BY 1, 2"""
+
+
+@pytest.mark.parametrize("change", [
+    "ALTER TABLE kid SET (fillfactor = 80)",
+    "ALTER TABLE part SET (fillfactor = 80)",
+    "ALTER TABLE late_kid SET (fillfactor = 80); ALTER TABLE late_part SET (fillfactor = 80)",
+    "ALTER TABLE bare ALTER n SET DEFAULT 1",
+    "CREATE TABLE new_part AS SELECT 3 AS id, -5 AS n; ALTER TABLE new_part ALTER id SET NOT NULL,"
+    " ADD CONSTRAINT plus CHECK (n > 0) NOT VALID; ALTER TABLE whole ATTACH PARTITION new_part FOR VALUES IN (3);"
+    " CREATE TABLE new_kid AS TABLE new_part; ALTER TABLE new_kid ALTER id SET NOT NULL,"
+    " ADD CONSTRAINT plus CHECK (n > 0) NOT VALID; ALTER TABLE new_kid INHERIT base",
+], ids=["child", "partition", "valid", "partitioned", "new"])
+def test_the_heirs_of_a_constraint_that_is_not_valid(node, change):
+    with source_of(node.cluster, HEIRS) as source:
+        follow(node, source)
+        source.sql("SET ROLE shop", change)
+        rehearse(node)
+        database(node, "import", "--finish")
+        assert contents(node, "--create") == contents(source, "--create")
+        assert query(node.dsn(dbname="shop"), CHECKS) == source.sql(CHECKS)
+
+
+def test_renamed_tables_that_get_rows(node):
+    with source_of(node.cluster, SMALL + TABLES) as source:
+        follow(node, source)
+        source.sql("SET ROLE shop", "ALTER TABLE t RENAME TO u; ALTER TABLE calm RENAME TO briefly",
+                   "INSERT INTO u (n) VALUES (3); UPDATE u SET n = n + 10; INSERT INTO briefly VALUES (2)",
+                   "INSERT INTO items VALUES (3, 1)")
+        assert {table["name"]: table["action"] for table in rehearse(node)["tables"]}["public.u"] == "copy"
+        source.sql("SET ROLE shop", "ALTER TABLE briefly RENAME TO calm; INSERT INTO calm VALUES (3)",
+                   "ALTER TABLE u ADD m int; UPDATE u SET m = 1",
+                   "ALTER TABLE items_1 RENAME TO items_one; INSERT INTO items VALUES (2, 1)")
+        database(node, "import", "--finish")
+        assert contents(node, "--create") == contents(source, "--create") and not traces(node)
+
+
 def test_a_function_does_not_fall_with_a_table_of_its_name(node):
     with source_of(node.cluster, SMALL + """CREATE TABLE audit (id int PRIMARY KEY);
             CREATE FUNCTION audit() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN INSERT INTO audit VALUES (1); END';

@@ -92,6 +92,11 @@ bool cluster_pools_by_transaction(const struct cluster *c)
     return false;
 }
 
+bool readers_prefer(const struct api_member *member)
+{
+    return member_is_read_replica(member) && !member->tags.noloadbalance;
+}
+
 /* Lists the servers of a connection string as [{"host", "port", "member"}]. A virtual IP stands for the members of its
  * site, and has no "member". The leader's comes first, because nobody answers at the others. A driver takes the
  * first standby that answers, so for readers the read replicas come first. */
@@ -111,7 +116,7 @@ static json_t *list_servers(const struct cli *cli, const struct cluster *c, cons
         const char *host = vip[0] != '\0' ? vip : member->host;
         const char *key = vip[0] != '\0' ? vip : member->name;
         int port = how->route == VIA_PGBOUNCER ? pooler_port(member) : (int)member->port;
-        bool preferred = how->prefer_standby && member_is_read_replica(member) && !member->tags.noloadbalance;
+        bool preferred = how->prefer_standby && readers_prefer(member);
 
         if (member->host[0] == '\0' || port == 0 || member_flag(listed, key) ||
             (how->only != NULL && member != how->only) || foreign_at_member(cli, member))

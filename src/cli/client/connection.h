@@ -40,6 +40,8 @@ const char *cluster_vip(const struct cluster *c);
 /* How many working virtual IPs it has. Each site may have its own. */
 size_t cluster_vips_nr(const struct cluster *c);
 bool cluster_uses_tls(const struct cli *cli, const struct cluster *c);
+/* Whether readers should go to this member before the other standbys. */
+bool readers_prefer(const struct api_member *member);
 /* 0 if the member has no PgBouncer of its own. */
 int pooler_port(const struct api_member *member);
 /* Whether a member has a PgBouncer of its own that is not set up for session pooling. */

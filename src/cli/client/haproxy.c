@@ -20,8 +20,10 @@
 
 #include "haproxy.h"
 
+#include "connection.h"
 #include "foreign.h"
 #include "pgquorum/base/address.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/scoped.h"
@@ -51,6 +53,7 @@ struct server {
     char name[NAME_LEN + 16];
     char postgres[SERVER_TEXT_LEN]; /* host:port */
     char api[SERVER_TEXT_LEN];      /* host:port, and the options of a check */
+    bool is_for_readers;
 };
 
 struct servers {
@@ -128,6 +131,7 @@ static int list_servers(const struct cli *cli, const struct cluster *c, struct s
                              "HAProxy needs a host and a port in postgresql.connect_address and "
                              "restapi.connect_address of %s",
                              member->name);
+        s->is_for_readers = readers_prefer(member);
         name_server(s, member->name, ++ret->nr);
     }
     return ret->nr > 0 ? 0 : cli_error(cli, "Can not find a suitable member");
@@ -238,7 +242,7 @@ static void write_primary(struct buf *out, const struct servers *servers, int tt
  * it. */
 static void write_standbys(struct buf *out, const struct servers *servers, int ttl_s)
 {
-    char line[128];
+    bool has_read_replica = ANY_OF(servers->list, servers->nr, s, s->is_for_readers);
 
     buf_printf(out,
                "\n# A standby that lags gets no new connections. Its sessions end only when its host is silent.\n"
@@ -249,8 +253,14 @@ static void write_standbys(struct buf *out, const struct servers *servers, int t
                "    balance hash src,concat(@,proc.host)\n"
                "    hash-type consistent\n",
                HAPROXY_STANDBYS_PORT);
-    snprintf(line, sizeof(line), "    server $name $postgres track says_standby/$name tcp-ut %ds\n", ttl_s);
-    write_each(out, servers, line);
+    if (has_read_replica) {
+        buf_printf(out, "    # The other standbys get new connections only while no read replica does.\n"
+                        "    option allbackups\n");
+    }
+    EACH_OF(servers->list, servers->nr, s) {
+        buf_printf(out, "    server %s %s track says_standby/%s tcp-ut %ds%s\n", s->name, s->postgres, s->name, ttl_s,
+                   has_read_replica && !s->is_for_readers ? " backup" : "");
+    }
 }
 
 static void write_judge(struct buf *out, const struct servers *servers, int ttl_s)

@@ -25,6 +25,7 @@ from lab.features.drivers import HAS_JDBC, MODES, NODE_MODULES, ProxiedClient, a
 from lab.features.haproxy import (PRIMARY_PORT, PROGRAMS, STANDBYS_PORT, haproxy, printed_file, silent_rest_ports,
                                   workers)
 from lab.features.shops import nothing_in_doubt
+from lab.host import Host, init_cluster, token
 from lab.processes import PATIENCE, wait_for
 from lab.sql import connect, query
 from lab.story import with_long_lease
@@ -266,6 +267,28 @@ def test_the_port_of_the_standbys(cluster, program):
         lost.machine.pull_cable()
         assert has_ended(on_lost) and not has_ended(on_slow)
         assert leads_to(cluster, STANDBYS_PORT) == primary.address
+
+
+def test_readers_prefer_a_read_replica(make_cluster, program):
+    cluster = with_long_lease(init_cluster(make_cluster, size=3))
+    primary = cluster.settle()
+    standbys = cluster.standbys()
+    replica = Host(cluster, "reports")
+    replica.join(token(primary, "create")["token"], "--read-replica")
+    text = printed_file(cluster).replace("balance hash src,", "balance hash src_port,")  # as if from many hosts
+
+    def reached():
+        return {int(query(primary.dsn(port=STANDBYS_PORT), "SHOW port")[0][0]) for _ in range(30)}
+
+    with haproxy(cluster, text=text, program=program) as proxy:
+        wait_for(lambda: not is_up(proxy, f"standbys/{primary}") and is_up(proxy, "standbys/reports"), "the checks")
+        assert reached() == {replica.pg_port}
+        replica.stop()
+        wait_for(lambda: not is_up(proxy, "standbys/reports"), "the loss of the read replica")
+        assert reached() == {node.pg_port for node in standbys}
+        replica.start()
+        wait_for(lambda: is_up(proxy, "standbys/reports"), "its return")
+        assert reached() == {replica.pg_port}
 
 
 def test_a_report_on_a_standby_can_be_canceled(cluster, program):

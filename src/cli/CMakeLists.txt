@@ -3,6 +3,7 @@ add_library(cli STATIC
   backup/backup_setup.c
   backup/backup_verb.c
   backup/way_back.c
+  backup/find_order.c
   backup/restore_find.c
   backup/restore_sql.c
   backup/table_advice.c

@@ -47,6 +47,7 @@ add_library(pgdata STATIC
   wal/segment_list.c
   wal/segment_tail.c
   wal/unmarked_segments.c
+  wal/wal_bursts.c
   wal/wal_changes.c
   wal/wal_classes.c
   wal/wal_decode.c

@@ -115,6 +115,97 @@ static void a_damaged_image_does_not_end_the_search(void **state)
     }
 }
 
+/* ---- bursts ---- */
+
+constexpr uint64_t SECOND_US = 1'000'000;
+
+/* A commit that deletes rows of a file. Its LSN is its time. */
+static void delete_rows(struct wal_changes *w, uint64_t time_us, uint32_t file, unsigned rows)
+{
+    buf_auto delete = {.max = 4096}, commit = {.max = 4096};
+    struct wal_record record = {.lsn = time_us, .xid = XID, .rmgr = RM_HEAP, .info = HEAP_DELETE, .whole = &delete};
+
+    buf_append(&delete, (uint8_t[]){0, 0, 0, 0}, 4);
+    buf_append(&delete, (uint32_t[]){1663, DATABASE, file, 0}, 16);
+    buf_append(&delete, (uint8_t[10]){ID_DATA_SHORT, 8}, 10);
+    for (unsigned i = 0; i < rows; i++)
+        assert_true(wal_changes_read(w, &record));
+    buf_append(&commit, (uint8_t[]){ID_DATA_SHORT, 8}, 2);
+    buf_append(&commit, &time_us, sizeof(time_us));
+    record.rmgr = RM_XACT;
+    record.info = XACT_COMMIT;
+    record.whole = &commit;
+    assert_true(wal_changes_read(w, &record));
+}
+
+static struct wal_changes new_usual_search(void)
+{
+    struct wal_changes w = new_search();
+
+    w.min_rows = 10;
+    w.hides_parts = true;
+    return w;
+}
+
+static void a_pause_ends_a_burst(void **state)
+{
+    struct wal_changes w = new_usual_search();
+
+    (void)state;
+    for (uint64_t second = 1; second <= 9; second++) /* too few rows */
+        delete_rows(&w, second * SECOND_US, TABLE, 1);
+    for (uint64_t second = 20; second < 80; second += 5)
+        delete_rows(&w, second * SECOND_US, TABLE, 1);
+    for (uint64_t second = 81; second < 200; second += 6)
+        delete_rows(&w, second * SECOND_US, TABLE, 1);
+    wal_changes_end(&w);
+    assert_int_equal(w.first->lsn, 20 * SECOND_US);
+    assert_int_equal(w.first->burst_commits, 12);
+    assert_int_equal(w.first->changes->count, 12);
+    assert_null(w.first->next);
+    wal_changes_close(&w);
+}
+
+static void a_commit_that_stands_out_in_a_burst_is_listed_too(void **state)
+{
+    struct wal_changes w = new_usual_search();
+
+    (void)state;
+    for (uint64_t second = 1; second <= 100; second++)
+        delete_rows(&w, second * SECOND_US, TABLE, second == 50 ? 100 : 10);
+    wal_changes_end(&w);
+    assert_int_equal(w.first->burst_commits, 100);
+    assert_int_equal(w.first->next->lsn, 50 * SECOND_US);
+    assert_null(w.first->next->next);
+    wal_changes_close(&w);
+}
+
+/* The other table's bursts have the same times, but share no transaction with these. */
+static void only_the_largest_bursts_of_each_table_are_kept(void **state)
+{
+    enum { MINUTES = 1000, MISTAKE = 7 };
+    struct wal_changes w = new_usual_search();
+    unsigned listed = 0, mistakes = 0;
+
+    (void)state;
+    for (uint64_t minute = 1; minute <= MINUTES; minute++) {
+        for (uint64_t i = 0; i < (minute == MISTAKE ? 40 : 10); i++) {
+            delete_rows(&w, minute * 60 * SECOND_US + 2 * i, TABLE, 1);
+            delete_rows(&w, minute * 60 * SECOND_US + 2 * i + 1, TABLE + 1, 1);
+        }
+    }
+    wal_changes_end(&w);
+    for (const struct found_commit *entry = w.first; entry != NULL; entry = entry->next) {
+        assert_null(entry->changes->next);
+        listed++;
+        mistakes += entry->burst_commits == 40;
+    }
+    assert_int_equal(listed, 2 * BURSTS_KEPT);
+    assert_int_equal(mistakes, 2);
+    assert_int_equal(w.bursts.left_out, 2 * MINUTES - listed);
+    wal_changes_close(&w);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -122,6 +213,9 @@ int main(void)
         cmocka_unit_test(too_many_commits_end_the_search),
         cmocka_unit_test(a_part_of_a_record_is_malformed),
         cmocka_unit_test(a_damaged_image_does_not_end_the_search),
+        cmocka_unit_test(a_pause_ends_a_burst),
+        cmocka_unit_test(a_commit_that_stands_out_in_a_burst_is_listed_too),
+        cmocka_unit_test(only_the_largest_bursts_of_each_table_are_kept),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

@@ -1,11 +1,14 @@
 /* `pgquorum restore find` lists the commits that deleted, updated, truncated or dropped data, each with a restore
  * target just before it. It reads the WAL archive on this host (pgdata/wal/wal_changes.h). WAL identifies tables by
- * number, so the primary supplies the names of those that still exist. */
+ * number, so the primary supplies the names of those that still exist.
+ *
+ * An entry of the list is a commit or a burst of them, with a line for each table. find_order.h sorts the entries. */
 
 #include "restore_find.h"
 
 #include "cli/terminal/controls.h"
 #include "cli/wait.h"
+#include "find_order.h"
 #include "jobs/backup/copy.h"
 #include "os/blocking_sql.h"
 #include "os/fs.h"
@@ -35,6 +38,8 @@
 
 /* Reading begins up to this much earlier, for the transactions that were open then and the page images of pg_class. */
 constexpr uint64_t LEAD_US = 3'600'000'000;
+/* A longer burst counts as routine. */
+constexpr uint64_t ENDLESS_US = 3'600'000'000;
 
 enum { DEFAULT_MIN_ROWS = 10, ARCHIVER_MS = 30000 };
 
@@ -48,9 +53,9 @@ struct finder {
     uint32_t connected;
     json_t *relations; /* what describe() has answered */
     json_t *gaps;      /* names of segments */
-    json_t *offers;    /* texts with a command each */
+    json_t *entries;   /* see find_order.h; each also has "lines", and may have an "offer" of a command */
     uint64_t progress_ms;
-    bool incomplete, unclear;
+    bool incomplete, unclear, has_burst, has_earlier_burst, has_dropped_database;
     bool is_last_reading; /* none can begin earlier */
 };
 
@@ -104,7 +109,7 @@ static bool list_databases(struct finder *f, PGconn *primary)
     }
     (void)use_database(f, 0); /* an idle session would keep the database from being dropped or copied */
     if (all != NULL && wanted != NULL && json_object_size(f->databases) == 0)
-        cli_error(f->cli, "there is no database '%s'", wanted);
+        cli_error(f->cli, "there is no database '%s'; to find a dropped one, omit --dbname", wanted);
     return json_object_size(f->databases) > 0;
 }
 
@@ -201,6 +206,7 @@ static bool read_archive(struct finder *f, const char *stanza)
     struct copy_target start = {.timeline = f->timeline, .time_us = f->wal.since_us};
     struct wal_visitor visitor = {begin_reading, visit_record, visit_gap, f};
     fd_auto lock = -1;
+    bool was_read;
 
     (void)programs_of_node(f->cli->config, bin_dir);
     real_path(path_join(directory, f->cli->config->raft.data_dir, BACKUP_DIRECTORY), directory);
@@ -212,7 +218,9 @@ static bool read_archive(struct finder *f, const char *stanza)
         cli_error(f->cli, "cannot use %s: %s", home, errno == EWOULDBLOCK ? "another search runs" : strerror(errno));
         return false;
     }
-    if (!copy_read_wal(&copy, &start, LEAD_US, &visitor) || f->wal.failure != NULL) {
+    was_read = copy_read_wal(&copy, &start, LEAD_US, &visitor);
+    wal_changes_end(&f->wal);
+    if (!was_read || f->wal.failure != NULL) {
         cli_error(f->cli, "the search has ended early: %s",
                   f->wal.failure != NULL ? f->wal.failure : repository.errmsg);
         f->incomplete = true;
@@ -227,11 +235,6 @@ static bool read_archive(struct finder *f, const char *stanza)
 
 /* ---- names ---- */
 
-static bool counts_rows(const struct change *change)
-{
-    return change->kind == CHANGE_DELETE || change->kind == CHANGE_UPDATE;
-}
-
 /* Describes a relation from the primary's catalog; NULL if it is gone. The rows of a partition count for its
  * partitioned table. */
 static json_t *describe_existing(struct finder *f, const struct change *change, uint32_t oid)
@@ -244,7 +247,7 @@ static json_t *describe_existing(struct finder *f, const struct change *change, 
 
     if (use_database(f, change->database)) {
         res = RESTORE_QUERY(f->cli, f->conn, sql, NUMBER_TEXT(oid), NUMBER_TEXT(change->tablespace),
-                            NUMBER_TEXT(change->id), counts_rows(change) ? "t" : "f");
+                            NUMBER_TEXT(change->id), change_counts_rows(change) ? "t" : "f");
     }
     if (PQntuples(res) == 0)
         return NULL;
@@ -269,7 +272,7 @@ static json_t *describe_dropped(struct finder *f, uint32_t database, const struc
 /* {"oid" (0 unknown), "table" (false if it is known to be something else), "name", "exists"} */
 static json_t *describe(struct finder *f, const struct change *change)
 {
-    bool by_file = counts_rows(change);
+    bool by_file = change_counts_rows(change);
     struct class_row row = by_file ? wal_class_of_node(&f->wal.classes, change->database, change->id)
                                    : wal_class_of_oid(&f->wal.classes, change->database, change->id);
     uint32_t oid = by_file ? row.oid : change->id;
@@ -353,7 +356,7 @@ static json_t *sum_up(struct finder *f, const struct found_commit *commit)
                                argument_for(change, relation, (char[NUMBER_TEXT_LEN]){0})));
         }
         sum = json_object_get(sums, key);
-        if (counts_rows(change))
+        if (change_counts_rows(change))
             json_add(sum, "rows", json_integer((json_int_t)member_count(sum, "rows") + change->count));
         if (lock_lsn != 0 && lock_lsn < member_count(sum, "lsn"))
             json_add(sum, "lsn", json_integer((json_int_t)lock_lsn));
@@ -376,13 +379,20 @@ static bool is_worth_listing(const struct finder *f, const json_t *sums)
     return rows >= (uint64_t)f->wal.min_rows;
 }
 
-/* Offers one command for all tables of a commit that has changed several. Its target lies before each of them. */
-static void add_offer(struct finder *f, const json_t *sums, const char *database, const char *time)
+/* DROP DATABASE has no table. */
+static json_t *sum_up_dropped_database(const struct change *drop)
+{
+    return json_pack("{s:{s:s, s:s, s:I}}", "", "action", "drop database", "name", "", "lsn",
+                     (json_int_t)drop->first_lsn);
+}
+
+/* Offers one command for all tables of an entry that has several; NULL otherwise. Its target lies before each. */
+static json_t *make_offer(const struct found_commit *commit, const json_t *sums, const char *database)
 {
     json_auto_t *tables = json_object();
     buf_auto command = {.max = FILE_LEN_MAX};
     uint64_t target = UINT64_MAX;
-    char lsn[LSN_LEN];
+    char time[COPY_TIME_LEN], lsn[LSN_LEN];
 
     EACH_PAIR(sums, key, sum) {
         json_add_true(tables, member_text(sum, "argument"), member_text(sum, "argument")[0] != '\0');
@@ -390,7 +400,7 @@ static void add_offer(struct finder *f, const json_t *sums, const char *database
             target = member_count(sum, "lsn");
     }
     if (json_object_size(tables) < 2 || json_object_size(tables) >= CLI_ARGS_MAX)
-        return;
+        return NULL;
     buf_printf(&command, "sudo pgquorum restore table");
     EACH_KEY(tables, table) {
         buf_shell_word(&command, table);
@@ -398,31 +408,82 @@ static void add_offer(struct finder *f, const json_t *sums, const char *database
     buf_shell_word(&command, "--dbname");
     buf_shell_word(&command, database);
     lsn_text(target, lsn);
-    json_array_append_new(f->offers, json_sprintf("To get all %zu tables of the commit of %s:\n  %s --to %s",
-                                                  json_object_size(tables), time, buf_cstr(&command), lsn));
+    return json_sprintf("To get all %zu tables of the %s of %s:\n  %s --to %s", json_object_size(tables),
+                        commit->burst_commits > 0 ? "burst" : "commit", copy_time_text(commit->time_us, time),
+                        buf_cstr(&command), lsn);
 }
 
-static void add_lines(struct finder *f, const struct found_commit *commit, json_t *lines)
+/* Such a burst may have begun before the first record that was read, so we know of no target that precedes it. */
+static bool begins_before_period(const struct finder *f, const struct found_commit *commit)
 {
-    uint32_t oid = commit->changes->database;
-    const char *name = database_name(f, oid);
-    json_auto_t *database = name != NULL ? printable(name) : json_sprintf("OID %" PRIu32, oid);
-    json_auto_t *sums = name != NULL || !cli_flag(f->cli, "dbname") ? sum_up(f, commit) : NULL;
+    return commit->time_us < f->wal.since_us;
+}
+
+/* A table that is written all the time has one endless burst. */
+static bool is_endless(const struct finder *f, const struct found_commit *commit)
+{
+    return commit->last_us > commit->time_us + ENDLESS_US ||
+           (begins_before_period(f, commit) && commit->last_us > f->wal.since_us + BURST_PAUSE_US &&
+            commit->last_us + BURST_PAUSE_US >= f->wal.newest_us);
+}
+
+static json_t *make_line(const struct finder *f, const struct found_commit *commit, json_t *database, const json_t *sum)
+{
     char time[COPY_TIME_LEN], lsn[LSN_LEN];
 
-    if (!is_worth_listing(f, sums))
-        return;
-    EACH_PAIR(sums, key, sum) {
-        lsn_text(member_count(sum, "lsn"), lsn);
-        json_array_append_new(lines, json_pack("[s, O, s, s, O?, s]", copy_time_text(commit->time_us, time), database,
-                                               member_text(sum, "name"), member_text(sum, "action"),
-                                               json_object_get(sum, "rows"), lsn));
-    }
-    if (name != NULL)
-        add_offer(f, sums, json_string_value(database), copy_time_text(commit->time_us, time));
+    lsn_text(member_count(sum, "lsn"), lsn);
+    return json_pack("[s, O, s, s, O?, s?, o?]", copy_time_text(commit->time_us, time), database,
+                     member_text(sum, "name"), member_text(sum, "action"), json_object_get(sum, "rows"),
+                     begins_before_period(f, commit) ? NULL : lsn,
+                     commit->burst_commits > 0 ? json_integer(commit->burst_commits) : NULL);
 }
 
-static void explain_list(const struct finder *f, size_t lines)
+static json_t *name_database(const struct finder *f, uint32_t oid)
+{
+    const char *name = database_name(f, oid);
+
+    if (name == NULL)
+        name = wal_name_of_database(&f->wal.classes, oid);
+    return name != NULL ? printable(name) : json_sprintf("OID %" PRIu32, oid);
+}
+
+static void add_entry(struct finder *f, const struct found_commit *commit)
+{
+    const struct change *first = commit->changes;
+    bool exists = database_name(f, first->database) != NULL, is_dropped = first->kind == CHANGE_DROP_DATABASE;
+    json_auto_t *database = name_database(f, first->database), *sums = NULL;
+    json_t *entry, *lines;
+
+    if (!exists && cli_flag(f->cli, "dbname"))
+        return;
+    sums = is_dropped ? sum_up_dropped_database(first) : sum_up(f, commit);
+    if (!is_worth_listing(f, sums))
+        return;
+    lines = json_array();
+    EACH_PAIR(sums, key, sum)
+        json_array_append_new(lines, make_line(f, commit, database, sum));
+    entry = json_pack("{s:I, s:O, s:O, s:b, s:o}", "lsn", (json_int_t)commit->lsn, "database", database, "sums", sums,
+                      "routine", is_endless(f, commit), "lines", lines);
+    if (exists && !begins_before_period(f, commit))
+        json_add(entry, "offer", make_offer(commit, sums, json_string_value(database)));
+    json_array_append_new(f->entries, entry);
+    f->has_burst |= commit->burst_commits > 0;
+    f->has_earlier_burst |= begins_before_period(f, commit);
+    f->has_dropped_database |= is_dropped;
+}
+
+/* Those for routine entries would distract from an unusual one. */
+static void say_offers(const struct finder *f)
+{
+    bool all_are_routine = member_flag(json_array_get(f->entries, 0), "routine");
+
+    EACH_ITEM(f->entries, entry) {
+        if (json_given(entry, "offer") != NULL && (all_are_routine || !member_flag(entry, "routine")))
+            cli_say(f->cli, "%s", member_text(entry, "offer"));
+    }
+}
+
+static void explain_list(const struct finder *f)
 {
     uint64_t from_us = f->wal.oldest_us > f->wal.since_us ? f->wal.oldest_us : f->wal.since_us;
     char from[COPY_TIME_LEN], to[COPY_TIME_LEN];
@@ -437,33 +498,48 @@ static void explain_list(const struct finder *f, size_t lines)
         cli_say(f->cli, "Those that changed fewer than %" PRId64 " rows are left out; see --min-rows.",
                 f->wal.min_rows);
     }
+    if (f->has_burst)
+        cli_say(f->cli, "A line with Commits sums up a burst of them, and its target lies before the first.");
+    if (f->has_earlier_burst)
+        cli_say(f->cli, "A burst without a target began before that period; give an earlier --since.");
+    if (f->wal.bursts.left_out > 0)
+        cli_say(f->cli, "Only the %d largest bursts on a table are listed; a later --since shows others.", BURSTS_KEPT);
     if (f->unclear) {
         cli_say(f->cli, "With a question mark, the WAL shows only that the commit locked this relation and removed "
                         "files.\nIt may be an index, or a VACUUM FULL. An OID can stand for TABLE; try the first.");
     }
-    if (lines > 0)
+    if (f->has_dropped_database)
+        cli_say(f->cli, "To get a database back, see docs/restore/rows.md#a-dropped-database");
+    if (json_array_size(f->entries) > 0)
         cli_say(f->cli, "To get a table as it was before: pgquorum restore table TABLE --dbname DATABASE --to TARGET");
-    EACH_ITEM(f->offers, offer) {
-        cli_say(f->cli, "%s", json_string_value(offer));
-    }
+    say_offers(f);
 }
 
 static void print_list(struct finder *f, enum format format)
 {
     static const struct column columns[] = {
-        {"Committed", false, NULL}, {"Database", false, NULL}, {"Table", false, NULL},
-        {"Action", false, NULL},    {"Rows", true, NULL},      {"Target", false, NULL},
+        {"Committed", false, NULL}, {"Database", false, NULL}, {"Table", false, NULL},  {"Action", false, NULL},
+        {"Rows", true, NULL},       {"Target", false, NULL},   {"Commits", true, NULL}, {"Routine", false, NULL},
     };
     json_auto_t *lines = json_array();
 
-    for (const struct found_commit *commit = f->wal.first; commit != NULL; commit = commit->next)
-        add_lines(f, commit, lines);
+    for (const struct found_commit *commit = f->wal.first; commit != NULL; commit = commit->next) {
+        if (commit->changes != NULL) /* a burst lacks them if memory has run out */
+            add_entry(f, commit);
+    }
+    find_order(f->entries);
+    EACH_ITEM(f->entries, entry) {
+        EACH_ITEM(json_object_get(entry, "lines"), line) {
+            json_array_append_new(line, member_flag(entry, "routine") ? json_string("yes") : json_null());
+            json_array_append(lines, line);
+        }
+    }
     if (format == FORMAT_PRETTY && json_array_size(lines) == 0)
         cli_say(f->cli, "Nothing was found.");
     else
         table_print(f->cli->io.out, format, NULL, columns, LENGTH_OF(columns), lines);
     if (format == FORMAT_PRETTY)
-        explain_list(f, json_array_size(lines));
+        explain_list(f);
 }
 
 /* ---- the command ---- */
@@ -483,6 +559,7 @@ static int read_options(const struct cli *cli, struct wal_changes *ret)
     if (time.us > cli_wall_us(cli))
         return cli_usage_error(cli, "--since: %s is in the future.", time.text);
     ret->since_us = time.us;
+    ret->hides_parts = min_rows == NULL;
     ret->min_rows = min_rows != NULL ? strtoll(min_rows, &end, 10) : DEFAULT_MIN_ROWS;
     if (ret->min_rows < 1 || (end != NULL && *end != '\0'))
         return cli_usage_error(cli, "--min-rows: expected a number from 1.");
@@ -492,9 +569,9 @@ static int read_options(const struct cli *cli, struct wal_changes *ret)
 int restore_find(const struct cli *cli, const struct cluster *c)
 {
     json_auto_t *databases = json_object(), *relations = json_object(), *gaps = json_array();
-    json_auto_t *offers = json_array();
+    json_auto_t *entries = json_array();
     struct finder f = {
-        .cli = cli, .cluster = c, .databases = databases, .relations = relations, .gaps = gaps, .offers = offers};
+        .cli = cli, .cluster = c, .databases = databases, .relations = relations, .gaps = gaps, .entries = entries};
     struct backup_settings settings;
     enum format format;
     bool ok;

@@ -19,6 +19,11 @@ enum {
     DELETE_IS_SPECULATIVE = 0x08, /* INSERT ... ON CONFLICT takes its own row back */
     DELETE_IS_PARTITION_MOVE = 0x10,
 
+    HEAP_IN_PLACE = 0x70,
+
+    DATABASE_DROP = 0x20,
+    DATABASE_DROP_BEFORE_15 = 0x10,
+
     RM_STANDBY = 8,
     STANDBY_LOCK = 0x00,
     STANDBY_RUNNING_XACTS = 0x10,
@@ -147,6 +152,29 @@ static void read_class_change(struct wal_changes *w, unsigned operation, const s
     add_change(w, &change);
 }
 
+/* DROP DATABASE first marks the database as invalid, which no abort undoes. That may happen before it has a transaction
+ * ID, so the mark is kept under the ID 0. */
+static void read_shared_change(struct wal_changes *w, const struct wal_record *record, const struct wal_parts *parts)
+{
+    struct change mark = {.kind = CHANGE_DROP_DATABASE, .first_lsn = record->lsn};
+
+    mark.database = wal_classes_read_invalid_database(&w->classes, parts);
+    if (mark.database != 0)
+        add_change(w, &mark);
+}
+
+/* SET TABLESPACE writes this record too, but has no transaction ID then. */
+static void read_database_drop(struct wal_changes *w, const struct wal_record *record, struct reader r)
+{
+    struct change drop = {.kind = CHANGE_DROP_DATABASE, .database = reader_u32(&r), .count = 1};
+    const struct change *mark = tree_find(&w->changes, &drop, compare_changes);
+
+    drop.xid = record->xid;
+    drop.first_lsn = mark != NULL ? mark->first_lsn : record->lsn;
+    if (drop.xid != 0)
+        add_change(w, &drop);
+}
+
 static void read_heap(struct wal_changes *w, const struct wal_record *record, const struct wal_parts *parts)
 {
     const struct relation_id *file = &parts->blocks[0].relation;
@@ -157,6 +185,8 @@ static void read_heap(struct wal_changes *w, const struct wal_record *record, co
         read_class_change(w, operation, parts, change);
         return;
     }
+    if (file->database == 0 && operation == HEAP_IN_PLACE)
+        read_shared_change(w, record, parts);
     if (file->node < FIRST_USER_OID || file->database == 0)
         return;
     change.tablespace = file->tablespace;
@@ -269,12 +299,21 @@ static bool is_notable(const struct wal_changes *w, const struct change *first)
     int64_t rows = 0;
 
     for (const struct change *change = first; change != NULL; change = change->next) {
-        if (change->kind == CHANGE_DELETE || change->kind == CHANGE_UPDATE)
+        if (change_counts_rows(change))
             rows += change->count;
         else if (change->kind != CHANGE_LOCK && change->count > 0)
             return true;
     }
     return rows >= w->min_rows;
+}
+
+static bool changes_only_rows(const struct change *first)
+{
+    for (const struct change *change = first; change != NULL; change = change->next) {
+        if (!change_counts_rows(change))
+            return false;
+    }
+    return true;
 }
 
 /* Appends a commit to the results, and takes ownership of its changes. */
@@ -299,27 +338,30 @@ static void add_commit(struct wal_changes *w, struct found_commit commit)
 static void end_transaction(struct wal_changes *w, const struct wal_record *record, struct reader data, bool commits)
 {
     struct wal_ending ending = wal_read_ending(record, data, w->classes.major);
-    struct change *changes;
+    struct found_commit commit = {.lsn = record->lsn, .time_us = ending.time_us};
 
     merge_subtransactions(w, ending.xid, ending.subtransactions);
     if (commits && removes_unexplained_file(w, ending.xid, ending.removed_files))
         suspect_locked_relations(w, ending.xid);
-    changes = take_changes(w, ending.xid);
+    commit.changes = take_changes(w, ending.xid);
     if (commits) {
         w->oldest_us = w->oldest_us != 0 ? w->oldest_us : ending.time_us;
         w->newest_us = ending.time_us;
     }
-    if (commits && ending.time_us >= w->since_us && !was_read_whole(w, ending.xid, changes))
+    if (commits && ending.time_us >= w->since_us && !was_read_whole(w, ending.xid, commit.changes))
         w->began_late = true;
-    if (commits && ending.time_us >= w->since_us && is_notable(w, changes))
-        add_commit(w, (struct found_commit){ending.xid, record->lsn, ending.time_us, changes, NULL});
+    if (commits && changes_only_rows(commit.changes) && !wal_bursts_add(w, &commit))
+        w->failure = "out of memory";
+    if (commits && ending.time_us >= w->since_us && is_notable(w, commit.changes))
+        add_commit(w, commit);
     else
-        free_changes(changes);
+        free_changes(commit.changes);
 }
 
 bool wal_changes_read(struct wal_changes *w, const struct wal_record *record)
 {
     unsigned kind = record->info & XACT_MASK;
+    unsigned database_drop = w->classes.major >= 15 ? DATABASE_DROP : DATABASE_DROP_BEFORE_15;
     struct wal_parts parts;
 
     assert(record->whole != NULL && w->min_rows > 0);
@@ -330,6 +372,8 @@ bool wal_changes_read(struct wal_changes *w, const struct wal_record *record)
     wal_classes_read_images(&w->classes, &parts);
     if (record->rmgr == RM_HEAP && parts.blocks_nr > 0)
         read_heap(w, record, &parts);
+    else if (record->rmgr == RM_DATABASE && kind == database_drop)
+        read_database_drop(w, record, parts.main_data);
     else if (record->rmgr == RM_STANDBY && record->info == STANDBY_LOCK)
         read_locks(w, record, parts.main_data);
     else if (record->rmgr == RM_STANDBY && record->info == STANDBY_RUNNING_XACTS)
@@ -341,15 +385,56 @@ bool wal_changes_read(struct wal_changes *w, const struct wal_record *record)
     return w->failure == NULL;
 }
 
+/* ---- the end ---- */
+
+static void remove_commit(struct found_commit **link)
+{
+    struct found_commit *commit = *link;
+
+    *link = commit->next;
+    free_changes(commit->changes);
+    free(commit);
+}
+
+static bool is_part_of_bursts(const struct wal_changes *w, const struct found_commit *commit)
+{
+    int64_t other_rows = 0;
+
+    for (const struct change *change = commit->changes; change != NULL; change = change->next) {
+        if (!wal_bursts_cover(&w->bursts, change, commit->lsn))
+            other_rows += change->count;
+    }
+    return changes_only_rows(commit->changes) && other_rows < w->min_rows;
+}
+
+static void hide_parts(struct wal_changes *w)
+{
+    struct found_commit **link = &w->first;
+
+    while (*link != NULL) {
+        if (is_part_of_bursts(w, *link))
+            remove_commit(link);
+        else
+            link = &(*link)->next;
+    }
+}
+
+void wal_changes_end(struct wal_changes *w)
+{
+    bool has_memory = wal_bursts_end_all(w);
+
+    w->last = NULL;
+    if (w->hides_parts)
+        hide_parts(w);
+    if (!has_memory || !wal_bursts_list(&w->bursts, &w->first))
+        w->failure = "out of memory";
+}
+
 static void free_records(struct wal_changes *w)
 {
-    while (w->first != NULL) {
-        struct found_commit *next = w->first->next;
-
-        free_changes(w->first->changes);
-        free(w->first);
-        w->first = next;
-    }
+    while (w->first != NULL)
+        remove_commit(&w->first);
+    wal_bursts_close(&w->bursts);
     tdestroy(w->changes, free);
     tdestroy(w->transactions, free);
 }
@@ -357,7 +442,8 @@ static void free_records(struct wal_changes *w)
 void wal_changes_restart(struct wal_changes *w)
 {
     free_records(w);
-    *w = (struct wal_changes){.classes = w->classes, .since_us = w->since_us, .min_rows = w->min_rows};
+    *w = (struct wal_changes){
+        .classes = w->classes, .since_us = w->since_us, .min_rows = w->min_rows, .hides_parts = w->hides_parts};
     wal_classes_forget_rows(&w->classes);
 }
 

@@ -1,4 +1,4 @@
-/* The layouts are those of pg_class.h, bufpage.h, htup_details.h and heapam_xlog.h. */
+/* The layouts are those of pg_class.h, pg_database.h, bufpage.h, htup_details.h and heapam_xlog.h. */
 
 #include "wal_classes.h"
 
@@ -24,6 +24,11 @@ enum {
     CLASS_TABLESPACE_AT = 92,
     CLASS_PERSISTENCE_AT = 118, /* relkind follows */
     CLASS_PERSISTENCE_AT_BEFORE_18 = 114,
+
+    DATABASE_NAME_AT = 4,
+    DATABASE_LIMIT_AT = 80,
+    DATABASE_LIMIT_AT_BEFORE_15 = 208,
+    LIMIT_OF_INVALID_DATABASE = -2,
 
     PAGE_LOWER_AT = 12, /* pd_upper follows */
     PAGE_HEADER_LEN = 24,
@@ -65,7 +70,7 @@ static struct key place_key(const struct wal_block *block, uint32_t offset)
 
 void wal_classes_init(struct wal_classes *c, unsigned major)
 {
-    *c = (struct wal_classes){major, json_object(), json_object(), json_object(), json_object()};
+    *c = (struct wal_classes){major, json_object(), json_object(), json_object(), json_object(), json_object()};
 }
 
 void wal_classes_close(struct wal_classes *c)
@@ -74,6 +79,7 @@ void wal_classes_close(struct wal_classes *c)
     json_decref(c->by_place);
     json_decref(c->by_node);
     json_decref(c->by_oid);
+    json_decref(c->databases);
 }
 
 void wal_classes_add_file(struct wal_classes *c, uint32_t database, uint32_t node)
@@ -91,6 +97,7 @@ void wal_classes_forget_rows(struct wal_classes *c)
     wal_classes_forget_places(c);
     json_object_clear(c->by_node);
     json_object_clear(c->by_oid);
+    json_object_clear(c->databases);
 }
 
 bool wal_classes_owns(const struct wal_classes *c, const struct wal_block *block)
@@ -254,4 +261,42 @@ void wal_classes_apply(struct wal_classes *c, unsigned operation, const struct w
     flags = reader_u8(&r);
     (void)reader_u32(&r); /* the new xmax */
     *ret_new = add_tuple(c, block, reader_u16(&r), flags, old);
+}
+
+/* ---- dropped databases ---- */
+
+static json_t *tuple_in_place(struct wal_classes *c, const struct wal_parts *parts)
+{
+    const struct wal_block *block = &parts->blocks[0];
+    struct reader r = parts->main_data;
+
+    if (block->image_len == 0)
+        return json_stringn_nocheck((const char *)block->data, block->data_len);
+    read_image(c, block);
+    return json_incref(get(c->by_place, place_key(block, reader_u16(&r))));
+}
+
+/* pg_database is the only shared catalog that is updated in place. */
+uint32_t wal_classes_read_invalid_database(struct wal_classes *c, const struct wal_parts *parts)
+{
+    size_t limit_at = c->major < 15 ? DATABASE_LIMIT_AT_BEFORE_15 : DATABASE_LIMIT_AT;
+    json_auto_t *tuple = tuple_in_place(c, parts), *name = NULL;
+    const char *bytes = json_string_value(tuple);
+    int32_t limit;
+    uint32_t oid;
+
+    if (json_string_length(tuple) < limit_at + sizeof(limit))
+        return 0;
+    memcpy(&limit, bytes + limit_at, sizeof(limit));
+    if (limit != LIMIT_OF_INVALID_DATABASE)
+        return 0;
+    memcpy(&oid, bytes, sizeof(oid));
+    name = json_stringn_nocheck(bytes + DATABASE_NAME_AT, strnlen(bytes + DATABASE_NAME_AT, NAME_LEN - 1));
+    put(c->databases, id_key(oid, 0), name);
+    return oid;
+}
+
+const char *wal_name_of_database(const struct wal_classes *c, uint32_t oid)
+{
+    return json_string_value(get(c->databases, id_key(oid, 0)));
 }

@@ -24,6 +24,7 @@ struct wal_classes {
     json_t *files;            /* those of pg_class after a VACUUM FULL */
     json_t *by_place;         /* the bytes of each row, by its block and offset */
     json_t *by_node, *by_oid; /* the same of rows that were updated or deleted */
+    json_t *databases;        /* the names of invalid ones */
 };
 
 void wal_classes_init(struct wal_classes *c, unsigned major);
@@ -41,6 +42,11 @@ void wal_classes_read_images(struct wal_classes *c, const struct wal_parts *part
 /* Applies a heap record of pg_class. Returns the row that it has deleted or updated, and the result of an update. */
 void wal_classes_apply(struct wal_classes *c, unsigned operation, const struct wal_parts *parts,
                        struct class_row *ret_old, struct class_row *ret_new);
+
+/* Reads an update in place of a shared catalog. If it marks a database as invalid, returns its OID; otherwise 0. */
+uint32_t wal_classes_read_invalid_database(struct wal_classes *c, const struct wal_parts *parts);
+/* The name of such a database; NULL unknown. */
+const char *wal_name_of_database(const struct wal_classes *c, uint32_t oid);
 
 /* Both look up a relation among the rows that were updated or deleted. */
 struct class_row wal_class_of_node(const struct wal_classes *c, uint32_t database, uint32_t node);

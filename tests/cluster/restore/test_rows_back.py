@@ -164,6 +164,51 @@ def test_find(make_cluster):
         assert re.search(rf"OID {oid} +\| drop\? ", said), said
 
 
+def test_find_bursts_and_dropped_databases(make_cluster):
+    cluster, app = shop(make_cluster)
+    primary = cluster.primary()
+    app.sql("create table tickets (n int primary key); insert into tickets select generate_series(1, 100);"
+            "create table comments (ticket int references tickets); create table jobs (n int);"
+            "insert into comments select n from tickets, generate_series(1, 12) where n > 1")
+
+    with step("a burst is listed once, above the housekeeping"):
+        since = now(app)
+        for _ in range(3):
+            app.sql(f"{FILL.format('jobs')}; delete from jobs")
+        deletes = [f"delete from comments where ticket = {n}; delete from tickets where n = {n}" for n in range(1, 41)]
+        query(app.dsn(), *deletes[:20])
+        amid = now(app)
+        query(app.dsn(), *deletes[20:])
+        found = find(cluster, since)
+        assert sorted(changes(found[:2])) == [("delete", "public.comments", 39 * 12), ("delete", "public.tickets", 40)]
+        assert changes(found[2:]) == [("delete", "public.jobs", 30)] * 3
+        assert [(line.get("Commits"), line.get("Routine")) for line in found] == [(40, None)] * 2 + [(None, "yes")] * 3
+        assert len(find(cluster, since, "--min-rows=1")) == len(found) + 40 + 39
+
+    with step("a burst that began before the period has no target"):
+        assert [line.get("Target") for line in find(cluster, amid)] == [None, None]
+
+    with step("the offered command brings all rows of the burst"):
+        (offer,) = re.findall(r"^  sudo pgquorum restore (.*)", restore(cluster, "find", "--since", since).stdout, re.M)
+        put_back(app, restore(cluster, *shlex.split(offer), "--force").stdout)
+        assert app.sql("select count(*), (select count(*) from comments) from tickets") == [(100, 99 * 12)]
+
+    with step("a dropped database has its name, and a target at which it is still valid"):
+        primary.sql("create database first")
+        since = now(app)
+        app.sql("insert into tickets values (101)")
+        primary.sql("drop database first")
+        primary.sql("checkpoint")  # so the next record for pg_database has an image of the page, and no row
+        primary.sql("drop database app")
+        primary.sql("create database third")
+        primary.sql("drop database third")
+        found = find(cluster, since)
+        assert [(line["Action"], line["Database"]) for line in found] == [
+            ("drop database", name) for name in ("first", "app", "third")]
+        restore(cluster, "--to", found[1]["Target"], "--new-directory", "--force")
+        assert "\n101\n" in restore(cluster, "dump", "--dbname=app", "--table=tickets").stdout
+
+
 def test_a_table_that_another_role_has_created_again(make_cluster):
     cluster, app = shop(make_cluster)
     superuser = cluster.primary().dsn(dbname="app")

@@ -71,7 +71,7 @@ JSON_DOCUMENT(api_disks, API_DISKS)
     X(COUNT, held_bytes, "Its size now.") \
     X(COUNT, wanted_bytes, "Its configured size.") \
     X(BOOL, fits, "The disk has room to refill it.") \
-    X(FLAG, unguarded, "No access rule keeps the applications out.") \
+    X(FLAG, unguarded, "No rule of `pg_hba.conf` keeps the applications out.") \
     X(TEXT, error, "Why its last change has failed.")
 JSON_DOCUMENT(api_reserve, API_RESERVE)
 

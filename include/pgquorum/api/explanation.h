@@ -93,7 +93,7 @@ JSON_DOCUMENT(api_timeline_gap, API_TIMELINE_GAP)
     X(COUNT, failures_tolerated, "How many members may be lost.") \
     X##_STRUCT(api_replication, replication, "What a commit waits for.") \
     X##_LIST(api_prospect, members, "The members, sorted by name.") \
-    X(BOOL, scram_logins, "The access rules ask every role for SCRAM.") \
+    X(BOOL, scram_logins, "The rules of `pg_hba.conf` ask every role for SCRAM.") \
     X##_STRUCT(api_takeover, takeover, "What `takeover` would do without a majority.") \
     X##_LIST(api_site, sites, "The sites, if members have any.") \
     X##_LIST(api_timeline_gap, timeline_gaps, "Findings about the answering member's timelines.") \

@@ -400,7 +400,7 @@ static void got_config(struct driver *d, const PGresult *rows)
     d->shares_state = !resets_sessions(d, rows);
     if (d->written.access != NULL && has_our_rules && rules_in_doubt(d)) {
         log_warning(d->context->log,
-                    "PgBouncer at %s admits no trial login, and may have failed to read its rules: "
+                    "PgBouncer at %s refuses the agent's test login, and may have failed to read its rules: "
                     "reloading it",
                     d->address);
         d->result.doubted = true;

@@ -43,7 +43,7 @@ const char *restore_refusal(const struct state *s, json_t *arguments)
     }
     if (for_database && !same_text(a.place, PLACE_BESIDE))
         return "a copy of one database needs the place \"beside\"";
-    return m == NULL || m->role == MEMBER_WITNESS ? "the worker must be a member that has a PostgreSQL" : NULL;
+    return m == NULL || m->role == MEMBER_WITNESS ? "only a database member can make the copy" : NULL;
 }
 
 static bool has_partial_copy(const struct state_procedure *p)

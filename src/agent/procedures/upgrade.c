@@ -47,7 +47,7 @@ const char *upgrade_refusal(const struct state *s, json_t *arguments)
                "SECONDS, \"bin_dir\": ABSOLUTE_PATH, \"new_archive\" and \"check\"";
     }
     if (a.keeper[0] != '\0' && (m == NULL || m->role == MEMBER_WITNESS))
-        return "the keeper must be a member that has a PostgreSQL";
+        return "only a database member can keep the old version";
     return NULL;
 }
 
@@ -237,25 +237,27 @@ static bool may_go_on(struct procedure_call *c)
     if (primary->status->damage.state != DAMAGE_NONE)
         return refuse(c, "the primary has damaged pages; run `pgquorum scrub` first");
     if (keeper(c)[0] != '\0' && !streams(kept)) {
-        return lacks(c, json_string_value(
-                            procedure_own(c, json_sprintf("the keeper %s %s", keeper(c), standby_obstacle(kept)))));
+        return lacks(c, json_string_value(procedure_own(c, json_sprintf("%s, which is to keep the old version, %s",
+                                                                        keeper(c), standby_obstacle(kept)))));
     }
     if (keeper(c)[0] != '\0' && (!kept->may_lead || kept->barred || !is_checked(c, kept)))
-        return lacks(c, "the keeper is not a streaming standby that may become the primary");
+        return lacks(c, "the member that is to keep the old version is not a streaming standby that may become the "
+                        "primary");
     if (keeper(c)[0] != '\0' && primary->status->own_sync_names && names_need_keeper(c)) {
-        return refuse(c, "with this synchronous_standby_names, commits would wait for the keeper; change it, or choose "
-                         "another keeper");
+        return refuse(c, "with this synchronous_standby_names, commits would wait for the standby that keeps the old "
+                         "version; change it, or name another standby with --keeper");
     }
     if (c->given.upgrade.standby) {
         return find_standby(c, streams) != NULL ||
-               lacks(c, "besides the keeper, no standby streams that may be synchronous and become the primary");
+               lacks(c, "no standby streams that may be synchronous and become the primary, apart from any that "
+                        "keeps the old version");
     }
     if (commits_may_go_alone(s, c->view->dynconf, primary->name, keeper(c)) || c->given.upgrade.check)
         return true;
     if (c->view->dynconf->sync_strict)
         return refuse(c, "with synchronous_mode_strict, commits would wait for a standby until "
                          "`pgquorum upgrade finish`");
-    return refuse(c, "commits would wait for a standby of the new version, and none streams besides the keeper");
+    return refuse(c, "commits would wait for a standby of the new version, and none streams that could be upgraded");
 }
 
 static void start(struct procedure_call *c)
@@ -606,7 +608,8 @@ static void convert(struct procedure_call *c)
         if (all.failed != NULL)
             job_failed(c, all.failed, "the conversion");
         else
-            refuse(c, "the keeper or the last standby does not answer, or has not received the new version's files");
+            refuse(c, "the standby that keeps the old version, or the last other standby, does not answer or has not "
+                      "received the new version's files");
     } else if (report.result != NULL && (!needs_keeper || all.keeper_ready) &&
                (!needs_standby || all.standby != NULL) && (!all.working || overdue)) {
         commit(c, upgrade_result_of(report.result), &all);

@@ -110,7 +110,9 @@ static const char *redo_obstacle(const struct procedure_call *c)
     if (m == NULL || m->status == NULL || !m->status->data_known || m->status->data_empty ||
         !transition_supersedes(transition(c), m->status->system_id))
         return "the member that keeps the new version does not answer, or does not have that data; see `pgquorum list`";
-    return state_may_inherit(c->view->state, m->name) ? NULL : "failsafe mode would deny the keeper the lock";
+    return state_may_inherit(c->view->state, m->name)
+               ? NULL
+               : "failsafe mode would keep the member with the new version from leading";
 }
 
 static void redo(struct procedure_call *c)
@@ -318,7 +320,8 @@ static bool may_roll_back(struct procedure_call *c)
         return refuse(c, "the leader was lost in maintenance mode and may still accept writes; first run "
                          "`pgquorum failover --unfenced LEADER`");
     }
-    return state_may_inherit(c->view->state, keeper->name) || refuse(c, "failsafe mode would deny the keeper the lock");
+    return state_may_inherit(c->view->state, keeper->name) ||
+           refuse(c, "failsafe mode would keep the member with the old version from leading");
 }
 
 /* Begins a rollback by reserving an unused timeline ID for the keeper's promotion. */

@@ -549,7 +549,7 @@ void load_dump(struct import *im)
 {
     const char *jobs = im->source.kind == SOURCE_PLAIN || im->source.serial ? "1" : im->jobs;
 
-    setup_say(im->setup, "Loading%s, with %s job(s).", im->only_checks ? " the definitions on trial" : "", jobs);
+    setup_say(im->setup, "Loading%s, with %s job(s).", im->only_checks ? " the definitions as a test" : "", jobs);
     if (im->source.kind == SOURCE_PLAIN)
         (void)load_script(im, source_read_file(im), false);
     else

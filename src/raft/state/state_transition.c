@@ -110,9 +110,9 @@ static const char *begin_refusal(const struct state *s, const struct transition_
     if (s->transition.phase != TRANSITION_NONE)
         return "another restore or upgrade has not ended";
     if (worker == NULL || worker->role == MEMBER_WITNESS)
-        return "the worker is not a database member";
+        return "the member that is to make the copy has no database";
     if (change->action == TRANSITION_BEGIN && (leads || state_sync_has(s, change->worker)))
-        return "the worker leads or is in the synchronous set";
+        return "the member that is to make the copy leads, or is in the synchronous set";
     return NULL;
 }
 
@@ -130,7 +130,7 @@ static const char *partners_refusal(const struct state *s, const struct transiti
 
     if ((keeper[0] != '\0' && (!is_standby(s, keeper) || strcmp(keeper, standby) == 0)) ||
         (standby[0] != '\0' && !is_standby(s, standby)))
-        return "the keeper and the standby must be two other members that may lead";
+        return "the old and the new version each need a standby of their own that may lead";
     return NULL;
 }
 
@@ -154,7 +154,7 @@ static const char *commit_refusal(const struct state *s, const struct transition
     if (!state_converting(s) || state_find_member(s, t->worker) == NULL)
         return "the conversion has ended, or its member has lost the lock";
     if (strcmp(change->keeper, t->keeper) != 0 || (t->upgrade.needs_standby && change->standby[0] == '\0'))
-        return "the keeper or the standby is not ready";
+        return "the standby for the old or for the new version is not ready";
     if (change->system_id == 0 || change->system_id == s->cluster.system_id || change->to <= change->from)
         return "the system identifier or the version is not new";
     return partners_refusal(s, change);
@@ -236,7 +236,7 @@ const char *state_transition_refusal(const struct state *s, const struct state_p
     case TRANSITION_FINISH:
         return !switched ? "the restore has not switched" : NULL;
     case TRANSITION_RETURN:
-        return switched || t->reserved != 0 ? "the worker's data is not a standby's" : NULL;
+        return switched || t->reserved != 0 ? "the data of the member that has made the copy is not a standby's" : NULL;
     case TRANSITION_CONVERT:
         return next->id == 0 || ends ? "only a procedure in progress begins an upgrade" : convert_refusal(s, change);
     case TRANSITION_COMMIT:

@@ -202,7 +202,7 @@ const char *hello_verdict_text(enum hello_verdict v)
     case HELLO_REFUSED_CLUSTER:
         return "the nodes belong to different clusters";
     case HELLO_REFUSED_GENERATION:
-        return "the cluster was recovered without it, as a newer generation: to rejoin the node, stop pgquorum there, "
+        return "the cluster was recovered without it: to rejoin the node, stop pgquorum there, "
                "run 'pgquorum raft reseed' and start it";
     case HELLO_REFUSED_RECALLED:
         return "another member has taken over: the node rejoins automatically";

@@ -127,7 +127,8 @@ def test_refusals_of_the_procedure(make_cluster):
     assert "max_pause" in refused(cluster, *to(17), "--max-pause=100000")
     change("--set", "synchronous_mode=off", "--pg", "synchronous_standby_names=n3")
     wait_for(lambda: primary.value("show synchronous_standby_names") == "n3", "the setting")
-    wait_for(lambda: "commits would wait for the keeper" in refused(cluster, *to(17), input="n\n"), "the refusal")
+    wait_for(lambda: "would wait for the standby that keeps the old" in refused(cluster, *to(17), input="n\n"),
+             "the refusal")
     change("--set", "synchronous_mode=quorum", "--set", "synchronous_mode_strict=true", "--pg",
            "synchronous_standby_names=")
     cluster.settle()

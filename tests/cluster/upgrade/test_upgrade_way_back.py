@@ -55,10 +55,12 @@ def test_a_delayed_standby_and_a_keeper_without_data(make_cluster, lost):
     primary, standby, delayed = cluster.nodes
     delayed.edit({"postgresql": {"recovery_conf": {"recovery_min_apply_delay": "1h"}}, "tags": {"nosync": True}})
     wait_for(lambda: cluster.members(primary)[delayed.name].get("replay_held"), "the delay")
-    cause = f"{delayed.name} is delayed by recovery_min_apply_delay"
-    assert f"the keeper {cause}" in refused(cluster, *to(15), "--keeper", delayed.name, "--yes")
+    cause = "is delayed by recovery_min_apply_delay"
+    said = refused(cluster, *to(15), "--keeper", delayed.name, "--yes")
+    assert f"{delayed.name}, which is to keep the old version, {cause}" in said
     assert f"{standby.name} is the only standby" in refused(cluster, *to(15), "--yes")
-    assert f"{cause}: it stays behind" in upgrade(cluster, *to(15), "--keeper", standby.name, "--yes").stdout
+    said = upgrade(cluster, *to(15), "--keeper", standby.name, "--yes").stdout
+    assert f"{delayed.name} {cause}: it stays behind" in said
 
     keeper = keeper_of(cluster)
     keeper.kill_all()

@@ -208,7 +208,7 @@ static const char *doubt_about_source(const struct pg *pg, int err)
     if (PQntuples(res) != 1 ||
         segment_of(pg, lsn_column(pg, COL_RESTART_LSN, UINT64_MAX)) > segment_of(pg, pg->op.order.lsn) ||
         !wal_is_segment(PQgetvalue(res, 0, COL_FORK_SEGMENT)))
-        return "no slot keeps this member's WAL from the fork on";
+        return "no slot keeps this member's WAL from the point where the timelines diverge";
     if (!same_text(PQgetvalue(res, 0, COL_SLOT_IS_SAFE), "t"))
         return "this member's slot has used half of max_slot_wal_keep_size";
     return NULL;
@@ -264,7 +264,7 @@ static const char *doubt_about_member(const struct pg *pg)
     if (!pg->compared.replicates)
         return "the source has refused a replication connection";
     if (pg->op.order.lsn == 0 || pg->control.control.wal_segment_size == 0)
-        return "the position of the fork is unknown";
+        return "the point where the timelines diverge is unknown";
     return NULL;
 }
 

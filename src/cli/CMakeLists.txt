@@ -17,9 +17,11 @@ add_library(cli STATIC
   backup/table_target.c
   backup/table_verify.c
   common.c
+  help.c
   manual.c
   options.c
   output.c
+  subcommands.c
   verbs.c
   wait.c
   client/cluster_ids.c
@@ -117,6 +119,7 @@ add_library(cli STATIC
   join/join_token_verb.c
   join/token_verb.c
   membership/join_verbs.c
+  membership/raft_files.c
   membership/raft_inspect.c
   membership/raft_verb.c
   membership/readdress_verb.c
@@ -178,6 +181,7 @@ add_library(cli STATIC
   status/advice.c
   status/health_verb.c
   status/history_verb.c
+  status/info_verb.c
   status/list.c
   status/log_period.c
   status/logs_verb.c
@@ -195,4 +199,4 @@ add_library(cli STATIC
   restart_agent/restart_agent_verb.c
   restart_agent/service_unit.c)
 # Most verbs are clients of the REST API; those for a broken cluster work on the Raft directory itself.
-target_link_libraries(cli PUBLIC httpclient jobs joinprotocol raftdcs support guard os)
+target_link_libraries(cli PUBLIC httpclient jobs joinprotocol raftdcs sequencing support guard os)

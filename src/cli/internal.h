@@ -48,6 +48,7 @@ struct cli {
     struct cli_streams io;
     const char *program;
     const struct cli_verb *verb;
+    const struct cli_verb *subcommand; /* NULL if the verb has none. Its name is args.texts[0], unless that is "" */
     struct cli_args args;
     const char *config_file, *nodes; /* -c, -d */
     bool insecure;                   /* -k */
@@ -62,7 +63,14 @@ struct cli {
 };
 
 extern const struct cli_option cli_global_options[];
-bool cli_option_ends(const struct cli_option *o); /* behind the last of a list */
+/* Behind the last of a list. */
+static inline bool cli_option_ends(const struct cli_option *o)
+{
+    return o->letter == 0 && o->name == NULL;
+}
+#define EACH_OPTION(list, o) for (const struct cli_option *(o) = (list); (o) != NULL && !cli_option_ends(o); (o)++)
+#define EACH_SUBCOMMAND(verb, each) \
+    for (const struct cli_verb *(each) = (verb)->subcommands; (each) != NULL && (each)->name != NULL; (each)++)
 /* Sort argv into cli->verb, its options and the global ones. 0, or the exit code + 1 (help was
  * printed or the usage is wrong). */
 int options_parse(struct cli *cli, int argc, char **argv);
@@ -282,6 +290,7 @@ int vip_verb(struct cli *cli);
 int history_verb(struct cli *cli);
 int explain_verb(struct cli *cli);
 int activity_verb(struct cli *cli);
+int info_verb(struct cli *cli);
 int health_verb(struct cli *cli);
 int state_verb(struct cli *cli);
 int slots_verb(struct cli *cli);

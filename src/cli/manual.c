@@ -1,3 +1,4 @@
+#include "help.h"
 #include "internal.h"
 
 #include <string.h>
@@ -21,7 +22,7 @@ static void roff_text(FILE *out, const char *text)
 
 static void roff_options(FILE *out, const struct cli_option *options)
 {
-    for (const struct cli_option *o = options; o != NULL && !cli_option_ends(o); o++) {
+    EACH_OPTION(options, o) {
         if (o->help[0] == '\0')
             continue;
         fputs(".TP\n", out);
@@ -37,6 +38,40 @@ static void roff_options(FILE *out, const struct cli_option *options)
         roff_text(out, o->help);
         fputs("\n", out);
     }
+}
+
+static void roff_paragraphs(FILE *out, const char *label, const char *text)
+{
+    while (text != NULL && *text != '\0') {
+        size_t len = strcspn(text, "\n");
+        text_auto *paragraph = strndup(text, len);
+
+        fprintf(out, ".PP\n%s", label);
+        roff_text(out, paragraph != NULL ? paragraph : "");
+        fputs("\n", out);
+        text += len + (text[len] == '\n');
+    }
+}
+
+/* subcommand NULL: the verb has none. */
+static void roff_command(FILE *out, const struct cli_verb *verb, const struct cli_verb *subcommand)
+{
+    const struct cli_verb *form = subcommand != NULL ? subcommand : verb;
+    char name[NAME_LEN];
+
+    fputs(".SS ", out);
+    roff_text(out, help_name(verb, subcommand, name));
+    fputs(" ", out);
+    roff_text(out, form->usage);
+    fputs("\n", out);
+    roff_text(out, form->summary);
+    fputs(".\n", out);
+    roff_paragraphs(out, "", form->details);
+    roff_paragraphs(out, "\\fB" HELP_LOSES "\\fR ", form->loses);
+    roff_options(out, form->options);
+    if (subcommand != NULL)
+        roff_options(out, verb->options);
+    roff_paragraphs(out, "Example: pgquorum ", form->example);
 }
 
 int manual_verb(struct cli *cli)
@@ -66,17 +101,10 @@ int manual_verb(struct cli *cli)
     roff_options(out, cli_global_options);
     fputs(".SH COMMANDS\n", out);
     for (size_t i = 0; i < n; i++) {
-        fputs(".SS ", out);
-        roff_text(out, verbs[i].name);
-        fputs(" ", out);
-        roff_text(out, verbs[i].usage);
-        fputs("\n", out);
-        roff_text(out, verbs[i].summary);
-        fputs(".\n", out);
-        roff_options(out, verbs[i].options);
-        fputs(".PP\nExample: \\fBpgquorum ", out);
-        roff_text(out, verbs[i].example);
-        fputs("\\fR\n", out);
+        if (verbs[i].subcommands == NULL)
+            roff_command(out, &verbs[i], NULL);
+        EACH_SUBCOMMAND(&verbs[i], each)
+            roff_command(out, &verbs[i], each);
     }
     fputs(files, out);
     return 0;
@@ -86,12 +114,33 @@ int manual_verb(struct cli *cli)
 
 static void words_write(FILE *out, const struct cli_option *options)
 {
-    for (const struct cli_option *o = options; o != NULL && !cli_option_ends(o); o++) {
+    EACH_OPTION(options, o) {
         if (o->name == NULL)
             fprintf(out, " -%c", o->letter);
         else if (o->help[0] != '\0')
             fprintf(out, " --%s", o->name);
     }
+}
+
+/* The script's key is the verb, or "VERB SUBCOMMAND". */
+static void case_write(FILE *out, const struct cli_verb *verb, const struct cli_verb *subcommand)
+{
+    char name[NAME_LEN];
+
+    fprintf(out, "        '%s') words='", help_name(verb, subcommand, name));
+    EACH_SUBCOMMAND(verb, each) {
+        if (subcommand == NULL && each->name[0] == '\0')
+            words_write(out, each->options);
+        else if (subcommand == NULL)
+            fprintf(out, " %s", each->name);
+    }
+    if (subcommand != NULL)
+        words_write(out, subcommand->options);
+    words_write(out, verb->options);
+    fputs(" --help'", out);
+    if (verb->usage != NULL && strstr(verb->usage, "MEMBER") != NULL)
+        fputs("; if [[ $current != -* ]]; then words+=\" $(_pgquorum_members)\"; fi", out);
+    fputs(" ;;\n", out);
 }
 
 int completion_verb(struct cli *cli)
@@ -131,22 +180,26 @@ int completion_verb(struct cli *cli)
           "_pgquorum() {\n"
           "    local current=${COMP_WORDS[COMP_CWORD]} previous=${COMP_WORDS[COMP_CWORD - 1]} verb='' words word\n"
           "    for word in \"${COMP_WORDS[@]:1:COMP_CWORD - 1}\"; do\n"
-          "        case $word in\n            ",
+          "        case ${verb:+$verb }$word in\n            ",
           out);
-    for (size_t i = 0; i < n; i++)
+    for (size_t i = 0; i < n; i++) {
         fprintf(out, "%s%s", i > 0 ? " | " : "", verbs[i].name);
-    fputs(") verb=$word; break ;;\n        esac\n    done\n    case $verb in\n        '') words='", out);
+        EACH_SUBCOMMAND(&verbs[i], each) {
+            if (each->name[0] != '\0')
+                fprintf(out, " | '%s %s'", verbs[i].name, each->name);
+        }
+    }
+    fputs(") verb=${verb:+$verb }$word ;;\n        esac\n    done\n    case $verb in\n        '') words='", out);
     for (size_t i = 0; i < n; i++)
         fprintf(out, "%s%s", i > 0 ? " " : "", verbs[i].name);
     words_write(out, cli_global_options);
     fputs("' ;;\n", out);
     for (size_t i = 0; i < n; i++) {
-        fprintf(out, "        %s) words='", verbs[i].name);
-        words_write(out, verbs[i].options);
-        fputs(" --help'", out);
-        if (strstr(verbs[i].usage, "MEMBER") != NULL)
-            fputs("; if [[ $current != -* ]]; then words+=\" $(_pgquorum_members)\"; fi", out);
-        fputs(" ;;\n", out);
+        case_write(out, &verbs[i], NULL);
+        EACH_SUBCOMMAND(&verbs[i], each) {
+            if (each->name[0] != '\0')
+                case_write(out, &verbs[i], each);
+        }
     }
     fputs(end, out);
     return 0;

@@ -1,3 +1,4 @@
+#include "help.h"
 #include "internal.h"
 
 #include "pgquorum/base/nearest.h"
@@ -6,31 +7,13 @@
 #include <string.h>
 
 /* Options may stand before or after positional arguments and, for the global ones, before or after
- * the verb. What the verb defines itself hides a global option of the same letter. */
-
-const struct cli_option cli_global_options[] = {
-    {'c', "config-file", "FILE", "Configuration file"},
-    {'d', "dcs-url", "NODES", "REST addresses of nodes: [http[s]://]host[:port],..."},
-    {0, "dcs", "NODES", "The same"},
-    {'k', "insecure", NULL, "Do not verify the certificates of nodes"},
-    {'h', "help", NULL, "Show this text"},
-    {0, NULL, NULL, NULL},
-};
-
-bool cli_option_ends(const struct cli_option *o)
-{
-    return o->letter == 0 && o->name == NULL;
-}
-
-static bool option_global(const struct cli_option *o)
-{
-    return o >= cli_global_options && o < cli_global_options + sizeof(cli_global_options) / sizeof(*o);
-}
+ * the verb. What the verb defines itself hides a global option of the same letter. An option may also stand before its
+ * subcommand, so any subcommand's option is taken at first, and subcommand_check() judges it at the end. */
 
 static const struct cli_option *option_in(const struct cli_option *options, char letter,
                                           const char *name, size_t name_len)
 {
-    for (const struct cli_option *o = options; o != NULL && !cli_option_ends(o); o++) {
+    EACH_OPTION(options, o) {
         if (letter != 0 && o->letter == letter)
             return o;
         if (name != NULL && o->name != NULL && strlen(o->name) == name_len &&
@@ -40,69 +23,36 @@ static const struct cli_option *option_in(const struct cli_option *options, char
     return NULL;
 }
 
+static bool option_global(const struct cli_option *o)
+{
+    return o->name != NULL && option_in(cli_global_options, 0, o->name, strlen(o->name)) == o;
+}
+
 static const struct cli_option *option_find(const struct cli *cli, char letter, const char *name,
                                             size_t name_len)
 {
     const struct cli_option *o = NULL;
 
-    if (cli->verb != NULL)
-        o = option_in(cli->verb->options, letter, name, name_len);
-    return o != NULL ? o : option_in(cli_global_options, letter, name, name_len);
-}
-
-/* ---- help ---- */
-
-static void help_options(FILE *out, const struct cli_option *options)
-{
-    for (const struct cli_option *o = options; o != NULL && !cli_option_ends(o); o++) {
-        char text[64];
-
-        if (o->help[0] == '\0')
-            continue;
-        snprintf(text, sizeof(text), "%c%c%s%s%s%s%s", o->letter != 0 ? '-' : ' ',
-                 o->letter != 0 ? o->letter : ' ', o->letter != 0 && o->name != NULL ? ", " : "  ",
-                 o->name != NULL ? "--" : "", o->name != NULL ? o->name : "",
-                 o->value != NULL ? " " : "", o->value != NULL ? o->value : "");
-        fprintf(out, "  %-26s %s\n", text, o->help);
-    }
-}
-
-static void help_print(const struct cli *cli)
-{
-    size_t n;
-    const struct cli_verb *verbs = cli_verbs(&n);
-    FILE *out = cli->io.out;
-
     if (cli->verb != NULL) {
-        fprintf(out, "Usage: %s %s %s\n\n  %s\n\nOptions%s:\n", cli->program, cli->verb->name, cli->verb->usage,
-                cli->verb->summary, strcmp(cli->verb->usage, PASSED_ON) == 0 ? ", before the command" : "");
-        help_options(out, cli->verb->options);
-        help_options(out, cli_global_options);
-        fprintf(out, "\nExample:\n  %s %s\n", cli->program, cli->verb->example);
-        return;
+        o = option_in(cli->verb->options, letter, name, name_len);
+        EACH_SUBCOMMAND(cli->verb, each) {
+            if (o == NULL)
+                o = option_in(each->options, letter, name, name_len);
+        }
     }
-    fprintf(out, "Usage: %s [OPTIONS] COMMAND [ARGS]...\n", cli->program);
-    for (size_t i = 0; i < n; i++) {
-        if (i == 0 || strcmp(verbs[i].task, verbs[i - 1].task) != 0)
-            fprintf(out, "\n%s:\n", verbs[i].task);
-        fprintf(out, "  %-22s %s\n", verbs[i].name, verbs[i].summary);
-    }
-    fprintf(out, "\nOptions:\n");
-    help_options(out, cli_global_options);
-    fprintf(out, "\nFor a command's options and an example: %s help COMMAND\n", cli->program);
+    return o != NULL ? o : option_in(cli_global_options, letter, name, name_len);
 }
 
 int cli_usage_error(const struct cli *cli, const char *fmt, ...)
 {
-    const char *verb = cli->verb != NULL ? cli->verb->name : "";
+    char name[NAME_LEN];
     const char *gap = cli->verb != NULL ? " " : "";
-    FILE *err = cli->io.err;
     json_auto_t *text = NULL;
     va_list args;
 
-    fprintf(err, "Usage: %s%s%s %s\nTry '%s%s%s --help' for help.\n\n", cli->program, gap,
-            verb, cli->verb != NULL ? cli->verb->usage : "[OPTIONS] COMMAND [ARGS]...",
-            cli->program, gap, verb);
+    help_name(cli->verb, cli->subcommand, name);
+    help_print_usage(cli, cli->io.err);
+    fprintf(cli->io.err, "Try '%s%s%s --help' for help.\n\n", cli->program, gap, name);
     va_start(args, fmt);
     text = output_text(fmt, args);
     va_end(args);
@@ -145,14 +95,15 @@ static int option_take(struct parse *p, const struct cli_option *o, const char *
 
 static int no_such_option(const struct cli *cli, const char *text, size_t len)
 {
-    const struct cli_option *lists[] = {cli->verb != NULL ? cli->verb->options : NULL, cli_global_options};
+    const struct cli_option *lists[] = {cli->subcommand != NULL ? cli->subcommand->options : NULL,
+                                        cli->verb != NULL ? cli->verb->options : NULL, cli_global_options};
     char name[CLI_TEXT_LEN];
     struct nearest search;
 
     snprintf(name, sizeof(name), "%.*s", (int)len, text);
     search = nearest_begin(name);
     for (size_t i = 0; i < sizeof(lists) / sizeof(lists[0]); i++)
-        for (const struct cli_option *o = lists[i]; o != NULL && !cli_option_ends(o); o++)
+        EACH_OPTION(lists[i], o)
             if (o->name != NULL && o->help[0] != '\0')
                 nearest_offer(&search, o->name);
     if (search.best == NULL)
@@ -224,12 +175,48 @@ static const struct cli_verb *verb_find(const struct cli *cli, const char *name)
     return NULL;
 }
 
+static const struct cli_verb *subcommand_named(const struct cli_verb *verb, const char *name)
+{
+    EACH_SUBCOMMAND(verb, each) {
+        if (strcmp(each->name, name) == 0)
+            return each;
+    }
+    return NULL;
+}
+
+/* name NULL: none was given. */
+static int no_such_subcommand(struct cli *cli, const char *name)
+{
+    struct nearest search = nearest_begin(name != NULL ? name : "");
+    char names[CLI_TEXT_LEN] = "";
+
+    cli->subcommand = NULL;
+    EACH_SUBCOMMAND(cli->verb, each) {
+        if (each->name[0] != '\0') {
+            nearest_offer(&search, each->name);
+            text_append_item(names, sizeof(names), each[1].name != NULL ? ", " : " or ", each->name);
+        }
+    }
+    if (name == NULL)
+        return cli_usage_error(cli, "Expected %s.", names);
+    if (search.best != NULL)
+        return cli_usage_error(cli, "No such subcommand '%s'. Did you mean '%s'?", name, search.best);
+    if (names[0] == '\0')
+        return cli_usage_error(cli, "No such subcommand: this command has none.");
+    /* The argument is not quoted, since it may be a URL with a secret. */
+    return cli_usage_error(cli, "No such subcommand. Expected %s.", names);
+}
+
 int help_verb(struct cli *cli)
 {
+    const struct cli_args *args = &cli->args;
+
     cli->verb = NULL;
-    if (cli->args.texts_nr > 0 && (cli->verb = verb_find(cli, cli->args.texts[0])) == NULL)
+    if (args->texts_nr > 0 && (cli->verb = verb_find(cli, args->texts[0])) == NULL)
         return 2;
-    help_print(cli);
+    if (args->texts_nr > 1 && (cli->subcommand = subcommand_named(cli->verb, args->texts[1])) == NULL)
+        return no_such_subcommand(cli, args->texts[1]);
+    help_print(cli, cli_flag(cli, "all"));
     return 0;
 }
 
@@ -242,7 +229,8 @@ static int verb_take(struct parse *p, const char *name)
     if (verb->run == NULL)
         return cli_usage_error(p->cli, "'%s' comes first: %s %s %s", name, p->cli->program, name, verb->usage);
     p->cli->verb = verb;
-    if (strcmp(verb->usage, PASSED_ON) == 0 && p->at < p->argc && strcmp(p->argv[p->at], "--help") != 0) {
+    p->cli->subcommand = subcommand_named(verb, "");
+    if (same_text(verb->usage, PASSED_ON) && p->at < p->argc && strcmp(p->argv[p->at], "--help") != 0) {
         p->only_texts = true;
         p->at += strcmp(p->argv[p->at], "--") == 0;
     }
@@ -271,15 +259,65 @@ static unsigned texts_max(const char *usage)
     return most;
 }
 
+static bool is_named(const struct cli_verb *subcommand)
+{
+    return subcommand != NULL && subcommand->name[0] != '\0';
+}
+
 static int text_take(struct parse *p, const char *text)
 {
-    struct cli_args *args = &p->cli->args;
+    struct cli *cli = p->cli;
+    struct cli_args *args = &cli->args;
+    const struct cli_verb *form = cli->subcommand != NULL ? cli->subcommand : cli->verb;
 
-    if (p->cli->verb == NULL)
+    if (cli->verb == NULL)
         return verb_take(p, text);
-    if (args->texts_nr == texts_max(p->cli->verb->usage))
-        return cli_usage_error(p->cli, "Got unexpected extra argument (%s)", text);
+    if (cli->verb->subcommands != NULL && args->texts_nr == 0) {
+        const struct cli_verb *named = subcommand_named(cli->verb, text);
+
+        if (is_named(named))
+            cli->subcommand = named;
+        else if (cli->subcommand == NULL || texts_max(cli->subcommand->usage) == 0)
+            return no_such_subcommand(cli, text);
+    } else if (args->texts_nr == CLI_ARGS_MAX || args->texts_nr == texts_max(form->usage) + is_named(cli->subcommand)) {
+        if (form->surplus != NULL)
+            return cli_usage_error(cli, "%s", form->surplus);
+        return cli_usage_error(cli, "Got unexpected extra argument (%s)", text);
+    }
     args->texts[args->texts_nr++] = text;
+    return 0;
+}
+
+static int refuse_foreign_option(const struct cli *cli, const char *option)
+{
+    char owners[CLI_TEXT_LEN] = "", name[NAME_LEN];
+
+    EACH_SUBCOMMAND(cli->verb, each) {
+        if (option_in(each->options, 0, option, strlen(option)) != NULL) {
+            text_append(owners, sizeof(owners), "%s`%s`%s", owners[0] != '\0' ? ", " : "",
+                        help_name(cli->verb, each, name), is_named(each) ? "" : " without a subcommand");
+        }
+    }
+    return cli_usage_error(cli, "--%s is an option of %s.", option, owners);
+}
+
+/* A subcommand has at most one required argument, which follows "[OPTIONS] " in its usage. */
+static int subcommand_check(struct cli *cli)
+{
+    const char *argument;
+
+    if (cli->subcommand == NULL)
+        return no_such_subcommand(cli, NULL);
+    EACH_OF(cli->args.options, cli->args.options_nr, given) {
+        const char *name = given->option->name;
+
+        if (option_in(cli->subcommand->options, 0, name, strlen(name)) == NULL &&
+            option_in(cli->verb->options, 0, name, strlen(name)) == NULL)
+            return refuse_foreign_option(cli, name);
+    }
+    argument = strchr(cli->subcommand->usage, ' ');
+    if (argument != NULL && argument[1] != '[' && cli->args.texts_nr < 2)
+        return cli_usage_error(cli, "Missing argument '%.*s'.", (int)strcspn(argument + 1, "."), argument + 1);
     return 0;
 }
 
@@ -335,12 +373,14 @@ int options_parse(struct cli *cli, int argc, char **argv)
         else
             rv = option_letters(p, text + 1);
     }
+    if (rv == 0 && !p->help && cli->verb != NULL && cli->verb->subcommands != NULL)
+        rv = subcommand_check(cli);
     if (rv != 0 && has_result(cli) && same_text(format_among(argc, argv), "json"))
         output_use_json(cli);
     if (rv != 0)
         return rv + 1;
     if (p->help || argc <= 1) {
-        help_print(cli);
+        help_print(cli, false);
         return 1;
     }
     if (cli->verb == NULL)

@@ -14,10 +14,9 @@ from survey.clock import Cost  # noqa: E402
 
 @pytest.mark.parametrize("usage, expected", [
     ("list [OPTIONS] [CLUSTER_NAMES]...", ["list"]),
-    ("pgbouncer [OPTIONS] setup", ["pgbouncer setup"]),
-    ("token [OPTIONS] {create|revoke ID}", ["token create", "token revoke"]),
-    ("slots [OPTIONS] [CLUSTER_NAME | check SLOT | wait [SLOT]]", ["slots", "slots check", "slots wait"]),
-    ("restore [OPTIONS] [allow-jobs] [-- PROGRAM_OPTIONS...]", ["restore", "restore allow-jobs"]),
+    ("restore psql [OPTIONS] [-- PSQL_OPTIONS...]", ["restore psql"]),
+    ("flush [OPTIONS] [MEMBER_NAMES]... {restart|switchover}", ["flush restart", "flush switchover"]),
+    ("rotate [OPTIONS] [raft|api]...", ["rotate", "rotate raft", "rotate api"]),
 ])
 def test_subcommands_count_by_themselves(usage, expected):
     assert names.names_in_usage(usage) == expected

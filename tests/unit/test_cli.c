@@ -641,9 +641,11 @@ static void every_verb_is_explained(void **state)
     assert_int_equal(run(f, "", "completion"), 0);
     completion = strdup(f->out);
     for (size_t i = 0; i < n; i++) {
-        assert_true(strncmp(verbs[i].example, verbs[i].name, strlen(verbs[i].name)) == 0);
-        snprintf(text, sizeof(text), " %s) words='", verbs[i].name);
+        snprintf(text, sizeof(text), " '%s') words='", verbs[i].name);
         assert_non_null(strstr(completion, text));
+        if (verbs[i].subcommands != NULL)
+            continue; /* tests/cluster/manual/test_help.py has those */
+        assert_true(strncmp(verbs[i].example, verbs[i].name, strlen(verbs[i].name)) == 0);
         assert_non_null(strstr(manual, verbs[i].summary));
         if (verbs[i].run == NULL)
             continue; /* the agent's own */

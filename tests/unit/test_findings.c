@@ -86,6 +86,9 @@ static void hung_primary(void **state)
     expect_none(t, "primary_hung");
     t->s[0].hang_ms = 5000;
     expect(t, "primary_hung", "n0", FINDING_WRONG, "for 5 s");
+    assert_non_null(strstr(judgement_find(judged(t), "primary_hung", "n0")->advice, "pgquorum switchover"));
+    t->f.members_nr = 1;
+    assert_non_null(strstr(judgement_find(judged(t), "primary_hung", "n0")->advice, "pgquorum restart"));
 }
 
 static void wal_that_does_not_arrive(void **state)
@@ -153,6 +156,9 @@ static void lost_member_delays_logins_only_if_listed_before_the_primary(void **s
     t->f.members[0].shown.leader = false;
     t->f.members[2].shown.leader = true;
     assert_non_null(strstr(judgement_find(judged(t), "member_unreachable", "n1")->what, "waits 2 s"));
+    assert_non_null(strstr(judgement_find(judged(t), "member_unreachable", "n1")->advice, "HAProxy"));
+    t->s[2].vip.held = true;
+    assert_non_null(strstr(judgement_find(judged(t), "member_unreachable", "n1")->advice, "to the virtual IP"));
     t->f.members[1].shown.host[0] = 0; /* as a witness */
     assert_null(strstr(judgement_find(judged(t), "member_unreachable", "n1")->what, "waits 2 s"));
 }

@@ -128,6 +128,16 @@ static void only_a_real_disk_is_believed_to_rotate(void **state)
     assert_int_equal(hardware_disk_kind(root, makedev(8, 1)), DISK_VIRTUAL);
 }
 
+static void a_card_is_told_from_a_disk(void **state)
+{
+    (void)state;
+    put("sys/dev/block/179:2/uevent", "MAJOR=179\nMINOR=2\nDEVNAME=mmcblk0p2\nDEVTYPE=partition");
+    put("sys/dev/block/259:2/uevent", "MAJOR=259\nMINOR=2\nDEVNAME=nvme0n1p2\nDEVTYPE=partition");
+    assert_true(hardware_disk_is_card(root, makedev(179, 2)));
+    assert_false(hardware_disk_is_card(root, makedev(259, 2)));
+    assert_false(hardware_disk_is_card(root, makedev(0, 40)));
+}
+
 static void the_lowest_limit_of_the_control_groups_counts(void **state)
 {
     (void)state;
@@ -167,6 +177,7 @@ int main(void)
         cmocka_unit_test(half_of_any_disk_is_left_for_data),
         cmocka_unit_test(the_workers_follow_the_cores),
         cmocka_unit_test_setup_teardown(only_a_real_disk_is_believed_to_rotate, make_root, remove_root),
+        cmocka_unit_test_setup_teardown(a_card_is_told_from_a_disk, make_root, remove_root),
         cmocka_unit_test_setup_teardown(the_lowest_limit_of_the_control_groups_counts, make_root, remove_root),
         cmocka_unit_test_setup_teardown(control_groups_of_version_1_count_too, make_root, remove_root),
     };

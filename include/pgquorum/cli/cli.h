@@ -16,13 +16,21 @@ struct cli_option {
     const char *help;  /* empty: accepted, but hidden */
 };
 
+/* A command such as `restore`, or a subcommand such as `restore table`. A list of subcommands ends with a row without a
+ * name. The row named "" describes the command when no subcommand is given; without that row, one must be. */
 struct cli_verb {
-    const char *task;                  /* its heading in the help */
+    const char *task; /* a command's heading in the help */
+    bool common;      /* the short help lists it */
     const char *name, *summary;
-    const char *usage;                 /* what follows the name, e.g. "[OPTIONS] [CLUSTER_NAME]" */
-    const char *example;               /* without the program's name */
-    int (*run)(struct cli *cli);       /* returns the exit code; NULL: the agent, see main.c */
-    const struct cli_option *options;  /* ends with an entry without letter and name; NULL none */
+    const char *usage;   /* what follows the name, e.g. "[OPTIONS] [CLUSTER_NAME]"; it sets the number of arguments */
+    const char *details; /* paragraphs, each on one line; NULL none */
+    const char *loses;   /* the data that it can lose; NULL none */
+    const char *example; /* without the program's name */
+    const char *surplus; /* the error for one argument too many, if that may be a secret; NULL: it is quoted */
+    int (*run)(struct cli *cli); /* a command's; returns the exit code. NULL: the agent, see main.c */
+    /* Ends with an entry without letter and name; NULL none. Those of a command go with each of its subcommands. */
+    const struct cli_option *options;
+    const struct cli_verb *subcommands; /* NULL none */
 };
 
 /* All verbs, in the order of the help; *ret_n of them. */

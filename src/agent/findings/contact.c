@@ -101,6 +101,18 @@ static bool delays_logins(const struct judge_input *in, const struct forecast_me
     return false;
 }
 
+static bool primary_holds_vip(const struct judge_input *in)
+{
+    EACH_MEMBER(in, m)
+    {
+        if (m->shown.leader)
+            return m->shown.status != NULL && m->shown.status->vip.held;
+    }
+    return false;
+}
+
+#define PUT_IT_LAST "; until then, put it last in the clients' lists of hosts, or connect "
+
 static void add_unreachable(struct judgement *j, const struct judge_input *in, const struct forecast_member *m)
 {
     const struct member_status *s = m->shown.status;
@@ -112,8 +124,8 @@ static void add_unreachable(struct judgement *j, const struct judge_input *in, c
 
     if (delays_logins(in, m)) {
         cost = "; while its host is off, a client that lists it first waits 2 s at each login";
-        way_out = "; until then, put it last in the clients' lists of hosts, or connect through HAProxy "
-                  "(`pgquorum dsn -f haproxy`)";
+        way_out = primary_holds_vip(in) ? PUT_IT_LAST "to the virtual IP"
+                                        : PUT_IT_LAST "through HAProxy (`pgquorum dsn -f haproxy`)";
     }
     f = FINDING_ADD(j, member_unreachable, name, name, stopped ? ": its agent was stopped" : "", cost, way_out,
                     replaced ? "; if it is lost for good: pgquorum remove " : "", replaced ? name : "");

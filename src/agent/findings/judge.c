@@ -8,6 +8,7 @@
 #include "pgquorum/base/array.h"
 
 #include <assert.h>
+#include <stdio.h>
 #include <string.h>
 #include <time.h>
 
@@ -89,6 +90,36 @@ static void run_rules(struct judgement *j, const struct judge_input *in)
 #include "rules.def"
 }
 
+#define NO_USABLE_DATA "see docs/runbooks/recovery.md#no-member-has-usable-data"
+
+/* The usual advice of these findings is a switchover or a new base backup, which need a second database host. */
+static void advise_single_host(struct judgement *j, const struct judge_input *in)
+{
+    static const struct {
+        const char *name, *advice;
+    } alone[] = {
+        {"data_foreign",
+         "after pg_upgrade, follow docs/upgrade/major.md#if-pg_upgrade-has-already-run. Otherwise check "
+         "postgresql.data_dir and its mount; if its own data is lost, " NO_USABLE_DATA},
+        {"data_unusable", "repair or mount it; if its data is lost, " NO_USABLE_DATA},
+        {"primary_hung", "check its storage and its memory, and then restart it: pgquorum restart"},
+        {"session_refused", "remove that cause. After the loss of shared memory, restart the member and set "
+                            "RemoveIPC=no in logind.conf; if it has lost files, " NO_USABLE_DATA},
+    };
+    unsigned database_hosts = 0;
+
+    EACH_MEMBER(in, m)
+    {
+        database_hosts += m->shown.role != API_WITNESS;
+    }
+    for (unsigned i = 0; i < j->nr && database_hosts == 1; i++) {
+        auto row = FIND_NAMED(alone, LENGTH_OF(alone), j->list[i].code);
+
+        if (row != NULL)
+            snprintf(j->list[i].advice, sizeof(j->list[i].advice), "%s", row->advice);
+    }
+}
+
 static struct judge_seen *recall(struct judge_memory *memory, const struct finding *f)
 {
     return FIRST_OF(memory->seen, memory->nr, seen,
@@ -159,6 +190,7 @@ void judge(const struct judge_input *in, struct judge_memory *memory, struct jud
 {
     assert(ret->nr == 0);
     run_rules(ret, in);
+    advise_single_host(ret, in);
     apply_grace(ret, memory, in->forecast->view.now_ms);
     mark_planned(ret, in, memory);
     EACH_MEMBER(in, m)

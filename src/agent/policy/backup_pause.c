@@ -33,3 +33,12 @@ bool backup_full_postponed(const struct backup_settings *s, const struct reposit
            (seen->resumed > seen->full_ended &&
             clock_recent(seen->resumed * 1000000, (uint64_t)s->full_every_s * 1000000, now_s * 1000000));
 }
+
+/* The intervals are aligned so that one of them begins at start_time on the first Sunday of 1970. */
+int64_t backup_interval_end(const struct backup_settings *s, int64_t every_s, uint64_t at_s)
+{
+    constexpr int64_t first_sunday_s = 3LL * DAY_S;
+    int64_t origin_s = first_sunday_s + s->start_s;
+
+    return origin_s + (((int64_t)at_s - origin_s) / every_s + 1) * every_s;
+}

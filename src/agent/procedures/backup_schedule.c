@@ -23,17 +23,13 @@ enum {
     PROOF_RETRY_S = 6 * 3600,
     LINGER_MS = 5000,   /* for the command to which a procedure has given way, or which reads its last error */
     REPORT_MS = 600000, /* for the primary's report on the repository */
-    WINDOW_REST_S = 6 * DAY_S,
-    FIRST_SUNDAY_S = 3 * DAY_S
+    WINDOW_REST_S = 6 * DAY_S
 };
 
-/* Whether a new interval has begun since `last_s`. The intervals are aligned so that one of them begins at start_time
- * on the first Sunday of 1970. */
+/* Whether a new interval has begun since `last_s`. */
 static bool interval_begun(const struct backup_settings *s, int64_t every_s, uint64_t last_s, uint64_t now_s)
 {
-    int64_t origin_s = FIRST_SUNDAY_S + s->start_s;
-
-    return every_s != 0 && ((int64_t)now_s - origin_s) / every_s > ((int64_t)last_s - origin_s) / every_s;
+    return every_s != 0 && backup_interval_end(s, every_s, now_s) > backup_interval_end(s, every_s, last_s);
 }
 
 static uint64_t at_most(int64_t pause_s, int64_t every_s)

@@ -40,6 +40,10 @@ int backup_hand_over(const struct cli *cli, const struct backup_settings *s, jso
                      json_t *value);
 /* Prints the command that restores the backups of this section on new hosts. */
 void way_back_show(const struct cli *cli, const char *scope, const json_t *section);
+/* Its parts: the command, and the sentences on what the new host needs. */
+enum { WAY_BACK_LEN = 2048 };
+void way_back_command(const struct cli *cli, const char *scope, const struct backup_settings *s, struct buf *out);
+const char *way_back_needs(const struct backup_settings *s, char ret[WAY_BACK_LEN]);
 int backup_setup(const struct cli *cli, const struct cluster *c);
 /* Hands the secret (see repository_secrets()) to this host's agent, adds the IDs to the section, and runs the
  * procedure. `take_over`: the stanza may have been used. Returns the exit code. */

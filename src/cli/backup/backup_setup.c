@@ -5,6 +5,7 @@
 #include "cli/client/move_losses.h"
 #include "cli/client/request.h"
 #include "cli/internal.h"
+#include "cli/setup/hardware.h"
 #include "cli/setup/init.h"
 #include "os/fs.h"
 #include "pgquorum/agent/procedures/procedure.h"
@@ -258,6 +259,13 @@ static int confirm(const struct cli *cli, const json_t *stored)
     return agreed ? 0 : cli_error(cli, "nothing was changed");
 }
 
+static bool data_is_on_card(const struct cli *cli)
+{
+    const char *data_dir = cli->config->postgresql.data_dir;
+
+    return data_dir != NULL && hardware_disk_is_card("", hardware_disk(data_dir).device);
+}
+
 int backup_setup(const struct cli *cli, const struct cluster *c)
 {
     struct backup_settings settings;
@@ -282,7 +290,7 @@ int backup_setup(const struct cli *cli, const struct cluster *c)
     rv = confirm(cli, stored);
     if (rv == 0)
         rv = set_up(cli, c, &settings, stored, section);
-    if (rv == 0 && json_given(stored, "repository") == NULL) {
+    if (rv == 0 && json_given(stored, "repository") == NULL && data_is_on_card(cli)) {
         fputs("Note: by default, each minute with a write now costs every host a whole WAL segment. With segments of\n"
               "16 MB that is up to 30 GB a day, which wears out an SD card; see docs/backup/repository.md#disk-wear\n",
               cli->io.err);

@@ -9,6 +9,7 @@
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 
+#include <assert.h>
 #include <string.h>
 
 static int backup_now(const struct cli *cli, const struct cluster *c)
@@ -140,13 +141,11 @@ int backup_verb(struct cli *cli)
         const char *name;
         int (*run)(const struct cli *cli, const struct cluster *c);
     } actions[] = {{"setup", backup_setup}, {"now", backup_now}, {"list", backup_list}, {"verify", backup_verify}};
-    const char *name = cli->args.texts_nr == 1 ? cli->args.texts[0] : "";
-    const struct action *action = FIND_NAMED(actions, LENGTH_OF(actions), name);
+    const struct action *action = FIND_NAMED(actions, LENGTH_OF(actions), cli->subcommand->name);
     cluster_auto c = {0};
     int rv;
 
-    if (action == NULL)
-        return cli_usage_error(cli, "Expected setup, now, list or verify.");
+    assert(action != NULL);
     if (cli_text(cli, "format") != NULL && !wants_json(cli) && strcmp(cli_text(cli, "format"), "pretty") != 0)
         return cli_usage_error(cli, "--format: expected pretty or json.");
     rv = cluster_find(cli, NULL, &c);

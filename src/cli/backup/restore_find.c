@@ -552,8 +552,6 @@ static int read_options(const struct cli *cli, struct wal_changes *ret)
 
     if (since == NULL)
         return cli_usage_error(cli, "Expected --since TIME, such as yesterday or '2 hours ago'.");
-    if (cli_flag(cli, "table"))
-        return cli_usage_error(cli, "--table is for dump; find lists all tables.");
     if (!when_parse_bound(cli, since, &time))
         return cli_usage_error(cli, "--since: cannot use '%s' as a time. %s.", since, time.text);
     if (time.us > cli_wall_us(cli))

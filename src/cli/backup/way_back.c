@@ -5,6 +5,7 @@
 #include "cli/internal.h"
 #include "pgquorum/base/buf.h"
 #include "pgquorum/base/scoped.h"
+#include "pgquorum/base/text.h"
 #include "pgquorum/config/backup.h"
 #include "pgquorum/config/config.h"
 
@@ -20,7 +21,7 @@ static void add_option(struct buf *command, const char *option, const char *valu
     buf_shell_word(command, value);
 }
 
-static void write_command(const struct cli *cli, const char *scope, const struct backup_settings *s, struct buf *out)
+void way_back_command(const struct cli *cli, const char *scope, const struct backup_settings *s, struct buf *out)
 {
     buf_printf(out, "sudo pgquorum init");
     add_option(out, "--from-backup", s->type == REPOSITORY_MEMBER ? s->path : s->repository);
@@ -42,24 +43,33 @@ static void write_command(const struct cli *cli, const char *scope, const struct
     buf_shell_word(out, "--original-gone");
 }
 
+const char *way_back_needs(const struct backup_settings *s, char ret[WAY_BACK_LEN])
+{
+    const char *ca_file = s->s3_ca_file[0] != '\0' ? ", and needs that CA file" : "";
+
+    if (s->type == REPOSITORY_MEMBER)
+        snprintf(ret, WAY_BACK_LEN, "That host needs a copy of %s from %s, at the same path.", s->path, s->place);
+    else if (s->type == REPOSITORY_DIRECTORY)
+        snprintf(ret, WAY_BACK_LEN, "That host needs %s, or a copy of it at the same path.", s->path);
+    else
+        snprintf(ret, WAY_BACK_LEN, "It asks for the bucket's keys%s.", ca_file);
+    if (s->encrypted)
+        text_append(ret, WAY_BACK_LEN, "\nFirst write the passphrase into " PASSPHRASE_FILE " there.");
+    return ret;
+}
+
 void way_back_show(const struct cli *cli, const char *scope, const json_t *section)
 {
     FILE *out = wants_json(cli) ? cli->io.err : cli->io.out;
     buf_auto command = {.max = CONFIG_LEN_MAX};
     struct backup_settings s;
+    char needs[WAY_BACK_LEN];
 
     if (backup_settings_parse(section, &s, NULL) != 0)
         return;
-    write_command(cli, scope, &s, &command);
+    way_back_command(cli, scope, &s, &command);
     fputs("\nKeep this OFF the cluster. If all hosts are gone, it restores the cluster on a new one:\n", out);
     fprintf(out, "\n    %s\n\n", buf_cstr(&command));
-    if (s.type == REPOSITORY_MEMBER)
-        fprintf(out, "That host needs a copy of %s from %s, at the same path.\n", s.path, s.place);
-    else if (s.type == REPOSITORY_DIRECTORY)
-        fprintf(out, "That host needs %s, or a copy of it at the same path.\n", s.path);
-    else
-        fprintf(out, "It asks for the bucket's keys%s.\n", s.s3_ca_file[0] != '\0' ? ", and needs that CA file" : "");
-    if (s.encrypted)
-        fputs("First write the passphrase into " PASSPHRASE_FILE " there.\n", out);
+    fprintf(out, "%s\n", way_back_needs(&s, needs));
     fputs("To try it while this cluster runs, leave out --original-gone.\n", out);
 }

@@ -488,7 +488,7 @@ static int search_note_foreign(struct cli *cli, struct search *s, size_t best)
 /* `switchover node3`: the argument names the cluster, but the user has meant a member. */
 static int refuse_member_name(const struct cli *cli, const char *name, const char *scope)
 {
-    for (const struct cli_option *o = cli->verb->options; o != NULL && !cli_option_ends(o); o++) {
+    EACH_OPTION(cli->verb->options, o) {
         if (same_text(o->name, "candidate") || same_text(o->name, "member"))
             return cli_usage_error(cli, "%s is a member, not a cluster. Did you mean `%s %s --%s %s`?", name,
                                    cli->program, cli->verb->name, o->name, name);

@@ -5,16 +5,18 @@
 
 void outdated_say(FILE *out, const struct cluster *c, const char *added, const char *removed)
 {
+    bool has_one_address = c != NULL && cluster_vips_nr(c) == 1;
+
     if (added == NULL && removed == NULL)
         return;
-    fputs("\nConnection strings that list the hosts, and files of `pgquorum dsn -f haproxy`, are now outdated\n", out);
+    fprintf(out, "\nConnection strings that list the hosts%s are now outdated\n",
+            has_one_address ? "" : ", and files of `pgquorum dsn -f haproxy`,");
     if (added != NULL)
         fprintf(out, "  - if they lack %s: they stop working when that host becomes the primary.\n", added);
     if (removed != NULL)
         fprintf(out, "  - if they have %s: logins may wait for that host, or read old data there.\n", removed);
-    fputs("Print them again with `pgquorum dsn`, and give them to the applications.\n" OUTDATED_HAPROXY "\n", out);
-    if (c != NULL && cluster_vips_nr(c) == 1)
-        fputs("Strings with the virtual IP stay valid.\n", out);
+    fprintf(out, "Print them again with `pgquorum dsn`, and give them to the applications.\n%s\n",
+            has_one_address ? "Strings with the virtual IP stay valid." : OUTDATED_HAPROXY);
 }
 
 const char *outdated_host(const struct cluster *c, const char *name)

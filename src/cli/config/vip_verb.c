@@ -298,14 +298,12 @@ int vip_verb(struct cli *cli)
     json_auto_t *quoted = json_string(r.site); /* NULL unless it is UTF-8 */
     const char *expected;
 
-    if (args->texts_nr == 0 && r.site == NULL)
+    if (args->texts_nr == 0)
         return show(cli);
     if (r.site != NULL && (strlen(r.site) >= NAME_LEN || quoted == NULL))
         return cli_usage_error(cli, "--site: expected the name of a site");
-    if (args->texts_nr == 1 && same_text(args->texts[0], "remove"))
+    if (same_text(cli->subcommand->name, "remove"))
         return change(cli, &r);
-    if (args->texts_nr != 2 || !same_text(args->texts[0], "set"))
-        return cli_usage_error(cli, "expected `vip set ADDRESS/PREFIX` or `vip remove`");
     expected = vip_address_parse(args->texts[1], &r.parsed);
     if (expected != NULL)
         return cli_usage_error(cli, "expected %s, not '%s'", expected, args->texts[1]);

@@ -93,17 +93,15 @@ static int run(struct container *c)
 
 int container_verb(struct cli *cli)
 {
-    const char *word = cli->args.texts_nr == 1 ? cli->args.texts[0] : NULL;
+    const char *word = cli->subcommand->name;
     int (*action)(struct container *) = run;
     struct container c;
     int rv;
 
     if (same_text(word, "scale"))
         action = container_scale;
-    else if (same_text(word, "new-secret") && cli->args.options_nr == 0)
+    else if (same_text(word, "new-secret"))
         action = container_new_secret;
-    else if (cli->args.texts_nr + cli->args.options_nr > 0)
-        return cli_usage_error(cli, "Expected no arguments, `new-secret`, or `scale` and its options.");
     rv = container_open(&c, cli);
     if (rv == 0)
         rv = action(&c);

@@ -283,22 +283,19 @@ static int make_change(struct change *change)
 
 int certificate_verb(struct cli *cli)
 {
-    unsigned nr = cli->args.texts_nr;
-    bool install = nr > 1 && same_text(cli->args.texts[0], "install");
+    bool install = same_text(cli->subcommand->name, "install");
     json_auto_t *list = install ? json_array() : NULL, *former = NULL;
     cluster_auto c = {0};
     struct change change = {.cli = cli, .cluster = &c};
     char clients_file[PATH_MAX];
     int rv;
 
-    if (!install && (cli_flag(cli, "name") || nr > 1 || (nr == 1 && !same_text(cli->args.texts[0], "remove"))))
-        return cli_usage_error(cli, "Expected install with a certificate and its key, remove, or nothing.");
     rv = cluster_find(cli, NULL, &c);
     if (rv != 0)
         return rv;
     change.servers = result_list(cli, "servers");
     observe(&change);
-    if (nr == 0)
+    if (cli->args.texts_nr == 0)
         return show(&change);
     if (refusal(cli, &c) != NULL)
         return cli_error(cli, "nothing was changed: %s", refusal(cli, &c));

@@ -202,8 +202,8 @@ static int describe_mail(const struct cli *cli, json_t *secret)
             return cli_usage_error(cli, "Expected mail addresses, such as dba@example.com.");
         json_array_append_new(to, json_string(cli->args.texts[i]));
     }
-    if (json_array_size(to) == 0 || !take_url(secret, server, "smtp") || strchr(server, '@') != NULL)
-        return cli_usage_error(cli, "Expected an address, and --server smtp://HOST[:PORT] or smtps://HOST[:PORT].");
+    if (!take_url(secret, server, "smtp") || strchr(server, '@') != NULL)
+        return cli_usage_error(cli, "Expected --server smtp://HOST[:PORT] or smtps://HOST[:PORT].");
     from = from != NULL ? from : cli->args.texts[1];
     if (!is_address(from) || (user != NULL && !is_word(user, ":")))
         return cli_usage_error(cli, "Expected a mail address for --from, and a name without a colon for --user.");
@@ -226,7 +226,7 @@ static int describe_command(const struct cli *cli, json_t *secret)
     buf_auto words = {.max = SECRET_TEXT_MAX};
     unsigned n;
 
-    if (cli->args.texts_nr == 2 && words_split(cli->args.texts[1], &words, &n) == 0) {
+    if (words_split(cli->args.texts[1], &words, &n) == 0) {
         json_add_text(secret, "command", cli->args.texts[1]);
         json_add(secret, "shown", json_sprintf("%s%s", buf_cstr(&words), n > 1 ? " ..." : ""));
     }
@@ -236,11 +236,8 @@ static int describe_command(const struct cli *cli, json_t *secret)
 static int describe_url(const struct cli *cli, json_t *secret)
 {
     text_auto *url = NULL;
-    int rv;
+    int rv = need_input(cli, "URL");
 
-    if (cli->args.texts_nr != 1)
-        return cli_usage_error(cli, "A URL is a secret: give it at the prompt or on the standard input.");
-    rv = need_input(cli, "URL");
     if (rv != 0)
         return rv;
     url = cli_ask_secret(cli, "URL: ", cli->io.err);
@@ -338,16 +335,15 @@ static int set_up(const struct cli *cli, enum channel_kind kind)
 
 int notify_verb(struct cli *cli)
 {
-    unsigned nr = cli->args.texts_nr;
-    const char *action = nr > 0 ? cli->args.texts[0] : "";
-    bool off = nr == 2 && strcmp(action, "off") == 0, testing = nr == 1 && strcmp(action, "test") == 0;
+    const char *action = cli->subcommand->name;
+    bool off = same_text(action, "off"), testing = same_text(action, "test");
     json_auto_t *config = NULL, *reports = NULL;
     char errmsg[ERRMSG_LEN];
     enum channel_kind kind = channel_named(off ? cli->args.texts[1] : action);
     int rv;
 
-    if (kind == CHANNELS && nr > 0 && !testing)
-        return cli_usage_error(cli, "Expected url, mail, command or heartbeat, perhaps after off; or test.");
+    if (off && kind == CHANNELS)
+        return cli_usage_error(cli, "Expected url, mail, command or heartbeat.");
     rv = cli_open(cli);
     if (rv == 0)
         rv = own_agent_need_release(cli);

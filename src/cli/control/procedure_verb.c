@@ -253,14 +253,11 @@ static int cancel(const struct cli *cli, const struct cluster *c, uint64_t id)
 
 int procedure_verb(struct cli *cli)
 {
-    const char *action = cli->args.texts_nr == 1 ? cli->args.texts[0] : "";
     cluster_auto c = {0};
     document_auto struct api_procedures all = {0};
     const struct api_procedure *p;
     int rv;
 
-    if (strcmp(action, "attach") != 0 && strcmp(action, "cancel") != 0)
-        return cli_usage_error(cli, "Expected attach or cancel.");
     rv = cluster_find(cli, NULL, &c);
     if (rv != 0)
         return rv;
@@ -268,7 +265,7 @@ int procedure_verb(struct cli *cli)
     p = procedure_find(&all, 0);
     if (p == NULL)
         return cluster_need_quorum(cli, &c) != 0 ? 1 : cli_error(cli, "the cluster has run no procedure");
-    if (strcmp(action, "cancel") == 0)
+    if (same_text(cli->subcommand->name, "cancel"))
         return cancel(cli, &c, p->id);
     return procedure_follow(cli, &c, p->id, NULL) != OUTCOME_SUCCEEDED;
 }

@@ -251,15 +251,11 @@ static void show(const struct cli *cli, const struct cluster *c, enum format for
 
 int reserve_verb(struct cli *cli)
 {
-    const char *action = cli->args.texts_nr > 0 ? cli->args.texts[0] : "status";
+    const char *action = cli->subcommand->name;
     cluster_auto c = {0};
     enum format format;
     int rv;
 
-    if (cli->args.texts_nr > 1 || !text_listed((const char *[]){"status", "release", "admit", NULL}, action))
-        return cli_usage_error(cli, "expected status, release or admit");
-    if (cli_flag(cli, "format") && !same_text(action, "status"))
-        return cli_usage_error(cli, "--format is for `reserve status`");
     rv = format_get(cli, &format);
     if (rv == 0)
         rv = cli_open(cli);

@@ -158,6 +158,15 @@ static int rolling_members(const struct cli *cli, const struct cluster *c, const
     return rv != 0 ? rv : restart_rolling(cli, c, members, version);
 }
 
+static bool has_one_database_host(const struct cluster *c)
+{
+    unsigned hosts = 0;
+
+    EACH_OF(c->api.members, c->api.members_nr, member)
+        hosts += member->role != API_WITNESS;
+    return hosts == 1;
+}
+
 int restart_verb(struct cli *cli)
 {
     bool rolling = cli_flag(cli, "rolling");
@@ -176,6 +185,10 @@ int restart_verb(struct cli *cli)
     if (rv != 0)
         return rv;
     starts = server_starts(cli, &c);
+    if (rolling && has_one_database_host(&c)) { /* many messages advise --rolling, whatever the cluster's size */
+        cli_say(cli, "The cluster has one database host, so it restarts in place, which interrupts its clients.");
+        rolling = false;
+    }
     rv = rolling ? rolling_members(cli, &c, &members) : restart_members(cli, &c, &members);
     restarted_report(cli, &c, starts);
     return rv;

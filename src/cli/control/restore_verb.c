@@ -26,6 +26,7 @@
 #include "pgquorum/pgdata/pgconf.h"
 #include "restart_sequence.h"
 
+#include <assert.h>
 #include <libpq-fe.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -581,12 +582,6 @@ static int read_arguments(const struct cli *cli, const struct cluster *c, json_t
     return 0;
 }
 
-/* An operator who names a table or database is not offered the switch of the whole cluster. */
-static bool wants_only_a_part(const struct cli *cli)
-{
-    return cli_flag(cli, "table") || cli_flag(cli, "dbname");
-}
-
 static int start(struct restore *r)
 {
     json_auto_t *arguments = json_object();
@@ -603,7 +598,7 @@ static int start(struct restore *r)
     if (cli_flag(r->cli, "switch"))
         return switch_over(r);
     rv = status(r);
-    if (rv != 0 || cli_flag(r->cli, "force") || wants_only_a_part(r->cli) || !isatty(fileno(r->cli->io.in)))
+    if (rv != 0 || cli_flag(r->cli, "force") || !isatty(fileno(r->cli->io.in)))
         return rv;
     explain_switch(r);
     if (prompt_confirm(r->cli, &yes, "Switch now?") != 0 || !yes)
@@ -677,10 +672,8 @@ static int restore_table(struct restore *r)
     uint64_t database_oid;
     int rv;
 
-    if (tables.names_nr == 0 || tables.database == NULL || (needs_target && !has_target(cli)))
+    if (tables.database == NULL || (needs_target && !has_target(cli)))
         return cli_usage_error(cli, "Expected table NAME... --dbname DATABASE --to TARGET.");
-    if (cli_flag(cli, "switch") || cli_flag(cli, "member") || cli_flag(cli, "table"))
-        return cli_usage_error(cli, "table makes its copy on this host, and takes no --switch, --member or --table.");
     rv = has_target(cli) ? read_arguments(cli, &r->cluster, arguments) : 0;
     if (rv != 0)
         return rv;
@@ -768,13 +761,6 @@ static int allow_jobs(struct restore *r)
     return restart_in_turn(r->cli, &members, "{}");
 }
 
-static bool usage_fits(const struct cli *cli, int (*run)(struct restore *r))
-{
-    if (run == restore_table) /* it has a message of its own */
-        return true;
-    return has_target(cli) == (run == start) && (cli->args.texts_nr <= 1 || run == run_client);
-}
-
 int restore_verb(struct cli *cli)
 {
     static const struct action {
@@ -794,17 +780,13 @@ int restore_verb(struct cli *cli)
         {"finish", finish, true},
         {"allow-jobs", allow_jobs, false},
     };
-    const char *name = cli->args.texts_nr > 0 ? cli->args.texts[0] : "";
-    const struct action *action = FIND_NAMED(actions, LENGTH_OF(actions), name);
+    const struct action *action = FIND_NAMED(actions, LENGTH_OF(actions), cli->subcommand->name);
     struct restore r = {.cli = cli};
     int rv;
 
-    if (action == NULL || !usage_fits(cli, action->run)) {
-        return cli_usage_error(cli, "Expected --to TARGET, find, table NAME, status, psql, dump, switch, cancel, undo, "
-                                    "finish or allow-jobs.");
-    }
-    if (action->run == start && wants_only_a_part(cli))
-        fputs("Warning: this restores ALL databases. For one table, use `pgquorum restore table NAME`.\n", cli->io.err);
+    assert(action != NULL);
+    if (action->run == start && !has_target(cli))
+        return cli_usage_error(cli, "Expected --to TARGET, or a subcommand such as find or table.");
     rv = cluster_find(cli, NULL, &r.cluster);
     if (rv != 0)
         return rv;

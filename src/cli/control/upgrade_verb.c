@@ -8,6 +8,7 @@
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 
+#include <assert.h>
 #include <stdlib.h>
 
 struct upgrade {
@@ -352,13 +353,12 @@ int upgrade_verb(struct cli *cli)
         const char *name;
         int (*run)(struct upgrade *u);
     } actions[] = {{"", start}, {"status", status}, {"finish", finish}, {"rollback", rollback}, {"cancel", cancel}};
-    const char *name = cli->args.texts_nr > 0 ? cli->args.texts[0] : "";
-    const struct action *action = FIND_NAMED(actions, LENGTH_OF(actions), name);
+    const struct action *action = FIND_NAMED(actions, LENGTH_OF(actions), cli->subcommand->name);
     struct upgrade u = {.cli = cli};
     int rv;
 
-    if (action == NULL || cli->args.texts_nr > 1 || (cli_text(cli, "to") != NULL) != (action->run == start) ||
-        (cli_flag(cli, "check") && action->run != start))
+    assert(action != NULL);
+    if (action->run == start && !cli_flag(cli, "to"))
         return cli_usage_error(cli, "Expected --to MAJOR, status, finish, rollback or cancel.");
     rv = cluster_find(cli, NULL, &u.cluster);
     if (rv != 0)

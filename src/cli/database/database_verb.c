@@ -18,6 +18,7 @@
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 
+#include <assert.h>
 #include <string.h>
 
 /* ---- create ---- */
@@ -191,50 +192,58 @@ static int repair_roles(struct setup *s, const struct cluster *c, const char *un
 
 /* ---- the command ---- */
 
-#define IMPORT_OPTIONS                                                                                        \
-    "owner", "dbname", "check", "jobs", "locale", "ignore-disk-space", "exclude-schema", "exclude-extension", \
-        "source-dbname", "follow"
-
 static const struct subcommand {
     const char *name;
-    const char *argument; /* NULL: it takes none */
+    const char *argument; /* if it must be a name; else NULL */
     int (*run)(struct setup *s, const struct cluster *c, const char *argument);
     bool always_writes;
-    const char *options[11];
-    const char *flag; /* that chooses this row, and not a later one of the same name */
 } subcommands[] = {
-    {"create", "NAME", create, false, {"owner", "read-only-user", "locale", "encoding", "dry-run"}, NULL},
-    {"import", NULL, import_database, true, {"finish", "dbname", "check", "ignore-role"}, "finish"},
-    {"import", NULL, import_database, true, {"cancel", "dbname", "force"}, "cancel"},
-    {"import", "SOURCE", import_database, true, {IMPORT_OPTIONS}, NULL},
-    {"list", NULL, list, false, {NULL}, NULL},
-    {"password", "ROLE", password, true, {"prompt"}, NULL},
-    {"repair-roles", NULL, repair_roles, true, {NULL}, NULL},
+    {"create", "NAME", create, false},    {"import", NULL, import_database, true},    {"list", NULL, list, false},
+    {"password", "ROLE", password, true}, {"repair-roles", NULL, repair_roles, true},
 };
+
+/* --finish and --cancel end an import that follows its source, and take few of the other options. */
+static int check_ending(struct setup *s, const char *flag, const char *const *allowed)
+{
+    const struct cli_args *args = &s->cli->args;
+
+    if (args->texts_nr > 1)
+        return setup_fail(s, SETUP_USAGE, "--%s takes no SOURCE; --dbname NAME chooses among imports", flag);
+    EACH_OF(args->options, args->options_nr, given) {
+        const char *name = given->option->name;
+
+        if (!text_listed(SQL_WORDS(flag, "dbname", "format"), name) && !text_listed(allowed, name))
+            return setup_fail(s, SETUP_USAGE, "--%s does not go with --%s", name, flag);
+    }
+    return 0;
+}
+
+static int check_import(struct setup *s)
+{
+    if (cli_flag(s->cli, "finish"))
+        return check_ending(s, "finish", SQL_WORDS("check", "ignore-role"));
+    if (cli_flag(s->cli, "cancel"))
+        return check_ending(s, "cancel", SQL_WORDS("force"));
+    if (s->cli->args.texts_nr < 2)
+        return setup_fail(s, SETUP_USAGE, "expected a SOURCE, --finish or --cancel");
+    if (cli_flag(s->cli, "ignore-role"))
+        return setup_fail(s, SETUP_USAGE, "--ignore-role is an option of `database import --finish`");
+    if (cli_flag(s->cli, "force"))
+        return setup_fail(s, SETUP_USAGE, "--force is an option of `database import --cancel`");
+    return 0;
+}
 
 static int check_arguments(struct setup *s, const struct subcommand *chosen)
 {
     static const char *const names[] = {"--owner", "--read-only-user", "--dbname", "--locale", "--encoding"};
 
-    EACH_OF(subcommands, LENGTH_OF(subcommands), other) {
-        for (const char *const *option = other->options; *option != NULL; option++) {
-            bool is_flags_own = text_listed(SQL_WORDS("force", "ignore-role"), *option);
-
-            if (!cli_flag(s->cli, *option) || text_listed(chosen->options, *option))
-                continue;
-            if (chosen->flag != NULL)
-                return setup_fail(s, SETUP_USAGE, "--%s does not go with --%s", *option, chosen->flag);
-            return setup_fail(s, SETUP_USAGE, "--%s is an option of `database %s%s%s`", *option, other->name,
-                              is_flags_own ? " --" : "", is_flags_own ? other->flag : "");
-        }
-    }
+    if (chosen->run == import_database && check_import(s) != 0)
+        return SETUP_USAGE;
     EACH_OF(names, LENGTH_OF(names), flag) {
         if (setup_check_name(s, *flag, cli_text(s->cli, *flag + strlen("--"))) != 0)
             return SETUP_USAGE;
     }
-    if (chosen->argument == NULL || chosen->run == import_database)
-        return 0;
-    return setup_check_name(s, chosen->argument, s->cli->args.texts[1]);
+    return chosen->argument != NULL ? setup_check_name(s, chosen->argument, s->cli->args.texts[1]) : 0;
 }
 
 static int need_release(struct setup *s)
@@ -248,16 +257,10 @@ static int need_release(struct setup *s)
 static int run_subcommand(struct setup *s)
 {
     const struct cli_args *args = &s->cli->args;
-    const char *word = args->texts_nr > 0 ? args->texts[0] : "";
-    const struct subcommand *chosen =
-        FIRST_OF(subcommands, LENGTH_OF(subcommands), each,
-                 same_text(each->name, word) && (each->flag == NULL || cli_flag(s->cli, each->flag)));
+    const struct subcommand *chosen = FIND_NAMED(subcommands, LENGTH_OF(subcommands), s->cli->subcommand->name);
     cluster_auto c = {0};
 
-    if (chosen != NULL && chosen->flag != NULL && args->texts_nr > 1)
-        return setup_fail(s, SETUP_USAGE, "--%s takes no SOURCE; --dbname NAME chooses among imports", chosen->flag);
-    if (chosen == NULL || args->texts_nr != (chosen->argument != NULL ? 2 : 1))
-        return setup_fail(s, SETUP_USAGE, "expected `pgquorum database %s`", s->cli->verb->usage);
+    assert(chosen != NULL);
     if (check_arguments(s, chosen) != 0)
         return SETUP_USAGE;
     if (!s->resumed)
@@ -271,7 +274,7 @@ static int run_subcommand(struct setup *s)
     s->running = c.api.present;
     if (chosen->always_writes && member_in_role(cluster_leader(&c), API_STANDBY_LEADER))
         return setup_fail(s, SETUP_FAILED, STANDBY_CLUSTER_READ_ONLY);
-    return chosen->run(s, &c, chosen->argument != NULL ? args->texts[1] : NULL);
+    return chosen->run(s, &c, args->texts_nr > 1 ? args->texts[1] : NULL);
 }
 
 int database_verb(struct cli *cli)

@@ -391,11 +391,12 @@ static void show_connection(struct setup *setup)
     cluster_auto c = {.api = api_cluster_take(setup_get(setup, "/cluster"))};
 
     application_show_one(setup, NULL, NULL);
-    if (connection_usual_route(&c) == VIA_VIP)
-        setup_say(setup, "Earlier strings with the virtual IP stay valid. Add this host to host lists and to HAProxy.");
-    else
+    if (cluster_vips_nr(&c) == 1) {
+        setup_say(setup, "Earlier strings with the virtual IP stay valid. Add this host to those that list the hosts.");
+    } else {
         setup_say(setup, "Replace earlier strings and HAProxy files: they stop working when this host is the primary.");
-    setup_say(setup, OUTDATED_HAPROXY);
+        setup_say(setup, OUTDATED_HAPROXY);
+    }
 }
 
 /* The agent expects its PgBouncer from the start, and the base backup may take hours. PgBouncer needs only the primary

@@ -106,15 +106,10 @@ static int revoke(struct cli *cli, enum format format, const char *id_or_token)
 
 int token_verb(struct cli *cli)
 {
-    unsigned texts_nr = cli->args.texts_nr;
-    const char *action = texts_nr > 0 ? cli->args.texts[0] : "";
-    bool creates = strcmp(action, "create") == 0, revokes = strcmp(action, "revoke") == 0;
+    bool creates = same_text(cli->subcommand->name, "create"), revokes = same_text(cli->subcommand->name, "revoke");
     enum format format;
-    int rv;
+    int rv = format_get(cli, &format);
 
-    if (texts_nr != (revokes ? 2 : 1) || (!creates && !revokes && strcmp(action, "list") != 0))
-        return cli_usage_error(cli, "expected create, list or revoke ID");
-    rv = format_get(cli, &format);
     if (rv == 0)
         rv = cli_open(cli);
     if (rv == 0)

@@ -1,5 +1,6 @@
 #include "cli/client/request.h"
 #include "cli/client/local.h"
+#include "raft_files.h"
 
 #include "pgquorum/raft/recovery.h"
 #include "pgquorum/base/uv_ports.h"
@@ -204,8 +205,8 @@ int raft_inspect(struct cli *cli)
     say_log(cli, &look);
     if (look.damage[0] != 0) {
         rv = cli_error(cli, "DAMAGED: %s. (If pgquorum is running here, check again: it may have been writing.) To "
-                            "rejoin the cluster: stop pgquorum, run '%s raft reseed', start it",
-                       look.damage, cli->program);
+                            "repair it: stop pgquorum, run '%s %s', start it",
+                       look.damage, cli->program, raft_is_only_member(cli) ? "recover" : "raft reseed");
     }
     storage_look_close(&look);
     ports_fs_close(&fs);

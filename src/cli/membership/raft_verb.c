@@ -1,18 +1,21 @@
 #include "cli/client/local.h"
+#include "raft_files.h"
 
 #include "cli/container/container.h"
 #include "cli/setup/account.h"
 #include "cli/wait.h"
 #include "os/fs.h"
-#include "pgquorum/base/nearest.h"
+#include "pgquorum/join/join_protocol.h"
 #include "pgquorum/raft/recovery.h"
 #include "pgquorum/base/scoped.h"
 #include "pgquorum/base/text.h"
 #include "pgquorum/base/uv_ports.h"
 
+#include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <limits.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -22,18 +25,17 @@
  * reseed: what this node's Raft directory holds is damaged, or of a cluster that went on without it. It is
  * moved aside, never deleted; started anew, the node is taken in under a new id (docs/operate/membership.md). */
 
-/* In this order: with any of them missing the agent refuses the rest, so a crash between leaves nothing that
- * could vote. Running this again moves the rest. */
-static const char *const reseed_files[] = {"identity", "snapshot", "log"};
+enum { SETTLE_MS = 3000, LOOK_AGAIN_MS = 50 };
 
-#define AUTOMATIC_ASIDE "aside-automatic"
-enum { RESEED_FILES = sizeof(reseed_files) / sizeof(reseed_files[0]), SETTLE_MS = 3000, LOOK_AGAIN_MS = 50 };
-
-/* "http://host:port,..." of the members that the directory knows; "" when it cannot be read. */
+/* "http://host:port,..." of the members that the directory knows; "" none. A damaged log may lack the newer ones, so
+ * those that the data directory remembers are added, with this member's port. */
 static void known_nodes(const struct cli *cli, const struct port_fs *fs, char *ret, size_t len)
 {
     struct storage_look look;
     struct replay replay;
+    char voters[VOTERS_MAX][ADDR_LEN], own[URL_LEN], host[ADDR_LEN], address[ADDR_LEN];
+    unsigned voters_nr = cluster_own_base(cli, own) ? raft_remembered_voters(cli, voters) : 0;
+    int port;
 
     ret[0] = '\0';
     storage_look(fs, &look);
@@ -41,6 +43,13 @@ static void known_nodes(const struct cli *cli, const struct port_fs *fs, char *r
     EACH_OF(replay.state.members, replay.state.members_nr, m) {
         if (strcmp(m->name, cli->config->name) != 0 && m->api_url[0] != '\0')
             text_append_item(ret, len, ",", m->api_url);
+    }
+    EACH_OF(voters, voters_nr, voter) {
+        if (state_find_member_address(&replay.state, *voter) != NULL ||
+            config_split_address(*voter, 0, host, sizeof(host), &port) != 0)
+            continue;
+        join_address(host, (unsigned)strtoul(strrchr(own, ':') + 1, NULL, 10), address);
+        text_append_item(ret, len, ",", address);
     }
     replay_close(&replay);
     storage_look_close(&look);
@@ -123,6 +132,8 @@ static int reseed_allowed(struct cli *cli, const struct port_fs *fs)
 
     if (rv != 0 || cli_flag(cli, "force"))
         return rv;
+    if (given == NULL && raft_is_only_member(cli))
+        return cli_error(cli, "nothing was changed: " RAFT_ONLY_MEMBER);
     known_nodes(cli, fs, nodes, sizeof(nodes));
     if (cli->nodes == NULL && nodes[0] != '\0')
         cli->nodes = nodes;
@@ -130,9 +141,8 @@ static int reseed_allowed(struct cli *cli, const struct port_fs *fs)
     rv = cluster_find(cli, NULL, &c);
     cli->nodes = given;
     if (rv != 0) /* it has said whom it asked */
-        return cli_error(cli, "nothing was changed: this directory may be the last that knows the cluster. Name a node "
-                              "that runs with -d host:port. If the majority is permanently lost: '%s takeover' on one "
-                              "survivor. To proceed anyway: --force", cli->program);
+        return cli_error(cli, "nothing was changed: this directory may be the last that knows the cluster. Start the "
+                              "other members, or name one that runs with -d host:port. " RAFT_ALL_LOST);
     if (c.base[0] == '\0')
         return cli_error(cli, "nothing was changed: the nodes that answer are of another cluster, and this directory may be the "
                               "last that knows its own. Name a node that runs with -d host:port. To proceed anyway: --force");
@@ -144,61 +154,8 @@ static int reseed_allowed(struct cli *cli, const struct port_fs *fs)
         return cli_error(cli, "nothing was changed: the cluster is paused, or no other member is a running primary");
     if (!quorum)
         return cli_error(cli, "nothing was changed: the nodes that answer have no majority, and this directory may be "
-                              "needed for one. If the majority is permanently lost: '%s takeover' on one survivor. To "
-                              "proceed anyway: --force", cli->program);
-    return 0;
-}
-
-/* The lock of the agent, held until the descriptor is closed. -1: the error was printed. */
-static int lock_directory(const struct cli *cli, const struct port_fs *fs)
-{
-    int fd = fs->open(fs->ctx, "lock", O_RDWR | O_CREAT | O_CLOEXEC, 0600);
-    int rv = fd < 0 ? fd : fs->lock(fs->ctx, fd);
-
-    if (rv == 0)
-        return fd;
-    if (fd >= 0)
-        fs->close(fs->ctx, fd);
-    if (rv == -EAGAIN || rv == -EACCES)
-        local_running(cli);
-    else
-        cli_error(cli, "%s/lock: %s", cli->config->raft.data_dir, strerror(-rv));
-    return -1;
-}
-
-static int move_aside(const struct cli *cli, const struct port_fs *fs)
-{
-    const char *directory = cli->config->raft.data_dir;
-    char name[64], aside[CLI_TEXT_LEN], to[128];
-    unsigned moved = 0;
-    time_t now = (time_t)(cli_wall_us(cli) / 1000000);
-    struct tm tm;
-    int rv;
-
-    strftime(name, sizeof(name), "aside-%Y%m%d-%H%M%S", localtime_r(&now, &tm));
-    if (cli_flag(cli, "automatic"))
-        snprintf(name, sizeof(name), AUTOMATIC_ASIDE);
-    snprintf(aside, sizeof(aside), "%s/%s", directory, name);
-    if (mkdir(aside, 0700) != 0 && errno != EEXIST)
-        return cli_error(cli, "%s: %s", aside, strerror(errno));
-    for (unsigned i = 0; i < RESEED_FILES; i++) {
-        snprintf(to, sizeof(to), "%s/%s", name, reseed_files[i]);
-        rv = fs->rename(fs->ctx, reseed_files[i], to);
-        if (rv != 0 && rv != -ENOENT)
-            return cli_error(cli, "%s/%s: %s. Run this again", directory, reseed_files[i], strerror(-rv));
-        moved += rv == 0;
-        rv = fs->sync_dir(fs->ctx);
-        if (rv != 0)
-            return cli_error(cli, "%s: %s. Run this again", directory, strerror(-rv));
-    }
-    if (moved == 0) {
-        rmdir(aside);
-        cli_say(cli, "%s is empty already.", directory);
-    } else {
-        cli_say(cli, "Moved to %s.", aside);
-    }
-    if (!cli_flag(cli, "automatic"))
-        cli_say(cli, "Next: start pgquorum here. The node rejoins with a new id; its data directory is kept.");
+                              "needed for one. Start the missing members. If that gives them no majority, run '%s "
+                              "takeover' on one of them, and then this command again. " RAFT_ALL_LOST, cli->program);
     return 0;
 }
 
@@ -209,10 +166,14 @@ static int reseed(struct cli *cli)
 
     if (rv != 0 || (rv = local_raft_open(cli, false, &fs)) != 0)
         return rv;
-    fd = lock_directory(cli, &fs);
+    fd = raft_files_lock(cli, &fs);
     rv = fd < 0 ? 1 : reseed_allowed(cli, &fs);
     if (rv == 0)
-        rv = move_aside(cli, &fs);
+        rv = raft_files_move_aside(cli, &fs);
+    if (rv == 0 && !cli_flag(cli, "automatic") && raft_is_only_member(cli))
+        cli_say(cli, "Next: '%s recover', since this host is the cluster's only member.", cli->program);
+    else if (rv == 0 && !cli_flag(cli, "automatic"))
+        cli_say(cli, "Next: start pgquorum here. The node rejoins with a new id; its data directory is kept.");
     if (fd >= 0)
         fs.close(fs.ctx, fd);
     ports_fs_close(&fs);
@@ -293,7 +254,7 @@ static int backup(struct cli *cli, const char *path)
 
 /* ---- the verb ---- */
 
-static const struct {
+static const struct action {
     const char *name;
     int (*run)(struct cli *cli);
     int (*run_file)(struct cli *cli, const char *path);
@@ -306,24 +267,11 @@ static const struct {
 
 int raft_verb(struct cli *cli)
 {
-    const char *name = cli->args.texts_nr > 0 ? cli->args.texts[0] : "";
-    struct nearest search = nearest_begin(name);
-    int rv;
+    const struct action *action = FIND_NAMED(actions, LENGTH_OF(actions), cli->subcommand->name);
+    int rv = cli_open(cli);
 
-    for (size_t i = 0; i < sizeof(actions) / sizeof(actions[0]); i++) {
-        bool file = actions[i].run_file != NULL;
-
-        nearest_offer(&search, actions[i].name);
-        if (strcmp(actions[i].name, name) != 0)
-            continue;
-        if (cli->args.texts_nr != (file ? 2 : 1))
-            return cli_usage_error(cli, file ? "%s needs a FILE" : "%s takes no FILE", name);
-        rv = cli_open(cli);
-        if (rv != 0)
-            return rv;
-        return file ? actions[i].run_file(cli, cli->args.texts[1]) : actions[i].run(cli);
-    }
-    if (search.best != NULL)
-        return cli_usage_error(cli, "No such action '%s'. Did you mean '%s'?", name, search.best);
-    return cli_usage_error(cli, name[0] == '\0' ? "Missing argument 'ACTION'.%s" : "No such action '%s'.", name);
+    assert(action != NULL);
+    if (rv != 0)
+        return rv;
+    return action->run_file != NULL ? action->run_file(cli, cli->args.texts[1]) : action->run(cli);
 }

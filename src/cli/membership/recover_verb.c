@@ -1,4 +1,5 @@
 #include "recover.h"
+#include "raft_files.h"
 
 #include "pgdata/wal/wal_end.h"
 #include "cli/container/container.h"
@@ -187,7 +188,7 @@ static int check_self(const struct recover *r)
                          config->raft.data_dir, r->cli->program);
     if (!r->restoring && (!r->from.joined || r->replay->configuration.n == 0))
         return cli_error(r->cli, "%s holds no cluster state: there is nothing to recover from. With a backup of it: "
-                                 "'%s raft restore FILE'", config->raft.data_dir, r->cli->program);
+                                 "'%s raft restore FILE'. " RAFT_ALL_LOST, config->raft.data_dir, r->cli->program);
     if (strcmp(r->from.scope, config->scope) != 0 || (!r->restoring && strcmp(r->from.name, config->name) != 0))
         return cli_error(r->cli, "%s belongs to node %s of cluster %s",
                          r->restoring ? "the backup" : config->raft.data_dir, r->from.name, r->from.scope);
@@ -262,7 +263,9 @@ static int ask_word(const struct recover *r)
     char names[MEMBERS_MAX * (NAME_LEN + 1)], phrase[sizeof(names) + 16];
 
     missing_names(r, names, sizeof(names));
-    if (!r->taking_over)
+    if (!r->taking_over && r->others_nr == 0)
+        cli_say(r->cli, "%s continues alone with its own data. No other member is known.\n", r->self.name);
+    else if (!r->taking_over)
         cli_say(r->cli,
                 "%s continues alone with its own data. Data that only the others had is lost.\nMake sure that the missing "
                 "members are powered off, or cut off from clients: a primary that still runs\nthere would accept writes "
@@ -284,7 +287,7 @@ int recover_confirm(struct recover *r)
     return cli_text(r->cli, "lost") != NULL ? take_lost(r) : ask_word(r);
 }
 
-/* ---- the verb ---- */
+/* ---- from the Raft directory, or its backup ---- */
 
 /* As the agent of a stopped server does, so that the positions can be compared. */
 static void read_position(struct recover *r, const struct controldata *data)
@@ -394,6 +397,53 @@ static int recover_opened(struct recover *r)
     return rv == 0 ? recover_confirmed(r) : rv;
 }
 
+/* ---- the only member, without a usable Raft directory ---- */
+
+/* What can still be read of the log may be outdated, as by a later change of the secrets or the backups. So none of it
+ * is used: the agent forms a new cluster, with the copy of the settings in the data directory. */
+static int form_again(const struct cli *cli, const struct port_fs *fs)
+{
+    const struct config *config = cli->config;
+    char phrase[NAME_LEN + 16];
+    int rv, fd;
+
+    if (config->raft.partner_addrs.n > 0)
+        return cli_error(cli, "nothing was changed: this host is the cluster's only member, so remove "
+                              "raft.partner_addrs from its configuration file, and run this again");
+    fd = raft_files_lock(cli, fs);
+    if (fd < 0)
+        return 1;
+    cli_say(cli, "%s is damaged or empty, and the data directory knows of no member but %s.\n"
+                 "The cluster is formed again around this data, with its settings. No row is lost, but the history "
+                 "of failovers\nand procedures is. Do not go on if another host has joined since this data was current.",
+            config->raft.data_dir, config->name);
+    snprintf(phrase, sizeof(phrase), "recover %s", config->scope);
+    rv = ask_phrase(cli, phrase);
+    if (rv == 0) /* first, so that an interrupted command leaves no empty directory that waits for others */
+        rv = raft_files_permit(cli);
+    if (rv == 0)
+        rv = raft_files_move_aside(cli, fs);
+    if (rv == 0)
+        cli_say(cli, "Next: start pgquorum here, and check the disk.");
+    fs->close(fs->ctx, fd);
+    return rv;
+}
+
+/* ---- the verb ---- */
+
+static int refuse_directory(const struct cli *cli, bool restoring, int err, const char *errmsg)
+{
+    if (err == ERR_LOCKED)
+        return local_running(cli);
+    if (err == ERR_CORRUPT && restoring)
+        return cli_error(cli, "%s is damaged: run '%s raft reseed --force' first", cli->config->raft.data_dir,
+                         cli->program);
+    if (err == ERR_CORRUPT)
+        return cli_error(cli, "%s is damaged, and the cluster has other members: run this on one whose Raft directory "
+                              "is intact. " RAFT_ALL_LOST, cli->config->raft.data_dir);
+    return cli_error(cli, "%s", errmsg[0] != 0 ? errmsg : err_text(err));
+}
+
 /* backup NULL: from what the directory holds. */
 static int recover_run(struct cli *cli, struct replay *backup, const struct identity *from)
 {
@@ -408,14 +458,19 @@ static int recover_run(struct cli *cli, struct replay *backup, const struct iden
         goto err_after_alloc;
     r->cli = cli;
     err = recovery_open(&fs, cli->config->raft.data_dir, &r->recovery, errmsg);
-    if (err == 0) {
+    if (backup == NULL && (err == ERR_CORRUPT || (err == 0 && !r->recovery.identity.joined)) &&
+        raft_is_only_member(cli)) {
+        if (err == 0)
+            recovery_close(&r->recovery);
+        rv = form_again(cli, &fs);
+    } else if (err == 0) {
         r->restoring = backup != NULL;
         r->replay = backup != NULL ? backup : &r->recovery.replay;
         r->from = backup != NULL ? *from : r->recovery.identity;
         rv = recover_opened(r);
         recovery_close(&r->recovery);
     } else {
-        rv = err == ERR_LOCKED ? local_running(cli) : cli_error(cli, "%s", errmsg[0] != 0 ? errmsg : err_text(err));
+        rv = refuse_directory(cli, backup != NULL, err, errmsg);
     }
     ports_fs_close(&fs);
 err_after_alloc:

@@ -3,6 +3,7 @@
  * Unlike `recover`, it works with running agents. Commits may be lost, so this command chooses the best member, shows
  * the risk and gets the operator's confirmation. The agents do the rest, also if the command ends early. */
 
+#include "raft_files.h"
 #include "recover.h"
 
 #include "cli/client/local.h"
@@ -320,9 +321,11 @@ int takeover_verb(struct cli *cli)
     r->taking_over = true;
     if (local_replay(cli, &r->from, &replay) && replay.configuration.n > 0) {
         rv = take_over(r);
+    } else if (raft_is_only_member(cli)) {
+        rv = cli_error(cli, "cannot read the cluster's state in raft.data_dir, and " RAFT_ONLY_MEMBER);
     } else {
         rv = cli_error(cli, "cannot read the cluster's state in raft.data_dir: run this with sudo, on a member "
-                            "that still has that directory");
+                            "where that directory is intact. " RAFT_ALL_LOST);
     }
     replay_close(&replay);
     free(r);

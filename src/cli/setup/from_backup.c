@@ -60,7 +60,7 @@ static json_t *inspect(struct rebuild *r)
     json_t *info = pgbackrest_configure(&r->repository, &site) ? copy_info(&r->copy) : NULL;
     const char *given = member_text(r->secret, "cipher");
 
-    if (info == NULL && r->settings.encrypted && r->copy.wrong_passphrase) {
+    if (info == NULL && r->settings.encrypted && r->repository.wrong_passphrase) {
         json_add(r->secret, "cipher",
                  starts_with(given, BYTE_ORDER_MARK) ? json_string(given + strlen(BYTE_ORDER_MARK))
                                                      : json_sprintf(BYTE_ORDER_MARK "%s", given));

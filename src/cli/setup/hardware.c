@@ -74,6 +74,14 @@ enum disk_kind hardware_disk_kind(const char *root, dev_t device)
     return is_virtual_machine(root) ? DISK_VIRTUAL : DISK_ROTATING;
 }
 
+bool hardware_disk_is_card(const char *root, dev_t device)
+{
+    char directory[PATH_MAX / 2], text[HEAD_LEN];
+
+    snprintf(directory, sizeof(directory), "%s/sys/dev/block/%u:%u", root, major(device), minor(device));
+    return strstr(head_of(directory, "uevent", text), "DEVNAME=mmcblk") != NULL;
+}
+
 /* ---- control groups ---- */
 
 struct controller {

@@ -23,6 +23,7 @@ enum disk_kind {
 /* The file system of a directory, which need not exist yet. */
 struct hardware_disk hardware_disk(const char *directory);
 enum disk_kind hardware_disk_kind(const char *root, dev_t device);
+bool hardware_disk_is_card(const char *root, dev_t device); /* an SD card, or eMMC */
 /* Both lower an amount to the limits of this process's control groups. A fraction of a core counts as a whole one. */
 uint64_t hardware_limit_memory(const char *root, uint64_t bytes);
 uint64_t hardware_limit_cores(const char *root, uint64_t cores);

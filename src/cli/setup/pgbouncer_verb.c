@@ -70,8 +70,6 @@ static int run(struct setup *s)
     char errmsg[ERRMSG_LEN];
     int rv;
 
-    if (s->cli->args.texts_nr != 1 || !same_text(s->cli->args.texts[0], "setup"))
-        return setup_fail(s, SETUP_USAGE, "expected `pgquorum pgbouncer setup`");
     if (!s->resumed)
         return setup_fail(s, SETUP_FAILED, CLI_NO_CLUSTER);
     if (s->witness)

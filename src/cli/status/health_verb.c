@@ -10,6 +10,7 @@
 #include "pgquorum/config/dynconf.h"
 #include "pgquorum/http/http_client.h"
 
+#include <assert.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -78,8 +79,7 @@ int health_verb(struct cli *cli)
     call_auto call = {0};
     int rv;
 
-    if (check == NULL || cli->args.texts_nr > 1)
-        return cli_usage_error(cli, "name one check: alive, ready, settled, primary or may-stop");
+    assert(check != NULL);
     if (cli->nodes != NULL)
         return cli_usage_error(cli, "health asks only this host's agent; for another node, use GET %s", check->path);
     if (timeout != NULL && (!value_parse_int_text(timeout, "s", &seconds) || seconds < 1 || seconds > TIMEOUT_MAX_S))

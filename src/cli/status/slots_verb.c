@@ -106,17 +106,11 @@ static bool is_number(const char *text)
 }
 
 /* 0, or the error was printed. */
-static int check_usage(const struct cli *cli, bool checks, bool waits)
+static int check_usage(const struct cli *cli)
 {
-    const char *const *texts = cli->args.texts;
     const char *lsn = cli_text(cli, "lsn"), *generation = cli_text(cli, "generation"), *timeout = cli_text(cli, "timeout");
-    unsigned most = checks || waits ? 2 : 1;
     uint64_t at;
 
-    if (cli->args.texts_nr > most)
-        return cli_usage_error(cli, "Got unexpected extra argument (%s)", texts[most]);
-    if (checks && cli->args.texts_nr < 2)
-        return cli_usage_error(cli, "Missing argument 'SLOT'.");
     if (lsn != NULL && !lsn_parse(lsn, &at))
         return cli_usage_error(cli, "Invalid value for '--lsn': '%s' is not a position like 16/B374D848.", lsn);
     if (generation != NULL && !is_number(generation))
@@ -386,7 +380,7 @@ int slots_verb(struct cli *cli)
     cluster_auto c = {0};
     int rv = format_get(cli, &format);
 
-    if (rv != 0 || (rv = check_usage(cli, checks, waits)) != 0 ||
+    if (rv != 0 || (rv = check_usage(cli)) != 0 ||
         (rv = cluster_find(cli, checks || waits || first[0] == '\0' ? NULL : first, &c)) != 0)
         return rv;
     cluster_say_quorum(cli, &c);

@@ -43,7 +43,7 @@ struct copy {
     json_t *closed;
     bool has_rival; /* after copy_window(): another server has begun a timeline that could pass for our successor */
     /* Why a step has failed: */
-    bool lacks_room, wrong_passphrase;
+    bool lacks_room;
     uint64_t tablespace_lsn; /* a tablespace is created there */
     json_t *rivals;          /* a line of text for each history that may be the cluster's; the caller frees it */
 };

@@ -445,15 +445,13 @@ json_t *copy_info(struct copy *c)
     const char *errmsg = c->repository->errmsg;
     json_auto_t *info = pgbackrest_info(c->repository);
 
-    c->wrong_passphrase =
-        info == NULL && (strstr(errmsg, "CryptoError") != NULL || strstr(errmsg, "FormatError") != NULL);
     if (json_array_size(json_object_get(info, "backups")) > 0)
         return json_incref(info);
     if (info != NULL)
         copy_fail(c, "the repository has no backup in the stanza %s%s", c->repository->stanza,
                   json_given(info, "former") != NULL ? FORMER_BACKUPS : "");
-    else if (c->wrong_passphrase)
-        copy_fail(c, "the repository's passphrase is wrong or missing, or backup.info is damaged");
+    else if (c->repository->wrong_passphrase)
+        copy_fail(c, PGBACKREST_WRONG_PASSPHRASE);
     else
         copy_fail(c, "cannot read the stanza %s of the repository: %s", c->repository->stanza, errmsg);
     return NULL;

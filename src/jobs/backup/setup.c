@@ -250,8 +250,7 @@ static json_t *explain_refused_stanza(struct backup_job *job)
         return job_fail(job, "the stanza %s belongs to another database, or to this one before a major upgrade; %s",
                         b->stanza, OTHER_STANZA);
     }
-    if (strstr(b->errmsg, "unable to load info file") != NULL &&
-        (strstr(b->errmsg, "CryptoError") != NULL || strstr(b->errmsg, "FormatError") != NULL)) {
+    if (b->wrong_passphrase) {
         return job_fail(job,
                         "the stanza %s already exists with another passphrase or none, or is damaged; give its "
                         "own passphrase, or " OTHER_STANZA,
@@ -295,8 +294,11 @@ static json_t *create_stanza(struct backup_job *job)
         bucket_suspect(job);
     if (member_flag(job->arguments, "check_new") && !stanza_is_free(job))
         return NULL;
-    if (member_flag(job->arguments, "known") && pgbackrest_info(&job->repository) == NULL)
+    if (member_flag(job->arguments, "known") && pgbackrest_info(&job->repository) == NULL) {
+        if (job->repository.wrong_passphrase)
+            return job_fail(job, PGBACKREST_WRONG_PASSPHRASE "; `pgquorum info` says how to read the one in use");
         return job_fail(job, "%s; " IF_LOST, job->repository.errmsg);
+    }
     if (member_flag(job->arguments, "check_new"))
         return json_object();
     if (!pgbackrest_run(&job->repository, (const char *[]){"stanza-create", NULL}, NULL))

@@ -305,13 +305,21 @@ static const char *without_headers(const char *text, struct buf *out)
     return buf_cstr(out);
 }
 
+/* pgBackRest then quotes the bytes that it has decrypted. A TLS certificate that it refuses is a CryptoError too. */
+static bool is_wrong_passphrase(const char *text)
+{
+    return strstr(text, "unable to load info file") != NULL && strstr(text, "certificate") == NULL &&
+           (strstr(text, "CryptoError") != NULL || strstr(text, "FormatError") != NULL);
+}
+
 /* Stores pgBackRest's error as a message of one line. */
 static void set_error(struct pgbackrest *b, const char *command, const char *text)
 {
     buf_auto shorter = {.max = OUTPUT_MAX};
     size_t len;
 
-    text = without_headers(text, &shorter);
+    b->wrong_passphrase = is_wrong_passphrase(text);
+    text = b->wrong_passphrase ? PGBACKREST_WRONG_PASSPHRASE : without_headers(text, &shorter);
     errmsg_set(b->errmsg, "pgbackrest %s: ", command);
     len = strlen(b->errmsg);
     for (; *text != '\0' && len < sizeof(b->errmsg) - 1; text++) {

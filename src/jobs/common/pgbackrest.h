@@ -14,6 +14,7 @@ enum {
     PGBACKREST_LATER_LABEL = 106
 }; /* of backup */
 
+#define PGBACKREST_WRONG_PASSPHRASE "the repository's passphrase is wrong or missing, or its info file is damaged"
 #define PGBACKREST_HTTP_ERROR "HTTP request failed with " /* in a message, if an S3 server has answered */
 #define PGBACKREST_NOT_ARCHIVED "was not archived before" /* in a message, if a wait for the archive has failed */
 
@@ -33,6 +34,7 @@ struct pgbackrest { /* starts zeroed */
     uint64_t until_s;
     int code; /* exit status of the last command; -1: it did not run, or was killed */
     char errmsg[ERRMSG_LEN];
+    bool wrong_passphrase; /* that error is a repository that cannot be decrypted */
 };
 
 struct pgbackrest_site {

@@ -71,7 +71,7 @@ static bool formation_allowed(const struct formation *f, const struct founding *
     if (founding->automatic || founding->permit || (has_database && !alone))
         return true;
     snprintf(waiting, REASON_LEN, "raft.data_dir is new and raft.auto_bootstrap is off: waiting to be admitted. %s",
-             has_database ? "Start the other members. If none has its Raft directory, set raft.initial_primary to the "
+             has_database ? "Start any other members. If none has its Raft directory, set raft.initial_primary to the "
                             "last primary's name and restart pgquorum"
                           : "Start the other members. If all are lost, restore a data directory (see the manual's "
                             "Disaster recovery), or run 'pgquorum reset' and 'pgquorum init'");

@@ -28,8 +28,8 @@ enum {
 };
 
 static const char reseed[] =
-    "The other nodes are not affected. To rejoin them and keep the data directory: run 'pgquorum raft reseed' here, "
-    "then start pgquorum";
+    "The data directory is not affected. If the cluster has other members, run 'pgquorum raft reseed' here; if not, "
+    "'pgquorum recover'. Then start pgquorum";
 
 enum request_type { REQUEST_TERM, REQUEST_TURN, REQUEST_APPEND, REQUEST_SNAPSHOT, REQUEST_IDENTITY };
 

@@ -8,11 +8,12 @@ from lab.cluster import ROOT
 
 
 def names_in_usage(usage: str) -> list[str]:
-    """A command and its subcommands. It does not count alone if one of those is required."""
-    command, *subcommands = re.findall(r"\b[a-z][a-z-]*", usage)
-    optional = not subcommands or re.search(rf"\[[^]]*\b{subcommands[0]}\b", usage)
+    """A command or subcommand, and the keywords among its arguments. It does not count alone if one is required."""
+    command = re.split(r" [^a-z]", usage)[0]
+    keywords = re.findall(r"\b[a-z][a-z-]*", usage.removeprefix(command))
+    optional = not keywords or re.search(rf"\[[^]]*\b{keywords[0]}\b", usage)
     alone = [command] if optional else []
-    return alone + [f"{command} {subcommand}" for subcommand in subcommands]
+    return alone + [f"{command} {keyword}" for keyword in keywords]
 
 
 def of_program(program: str) -> list[str]:

@@ -11,6 +11,7 @@ HELP = "psql --help"
 
 COMMANDS = [
     command("status", "checkup; repository info"),
+    command("info", f"{SIZES}; repository info"),
     command("list", "replication"),
     command("topology", "replication"),
     Row("doctor", "or_status 1 pgquorum doctor", "checkup; repository info"),

@@ -22,7 +22,7 @@ def released():
 
 def options(text):
     """Those of the option lines, and of the prose that `run --help` has instead."""
-    lines = re.findall(r"^ +(?:(-\w)\b,? *)?(--[\w-]+)?", text, re.M)
+    lines = re.findall(r"^ {2,6}(?:(-\w)\b,? *)?(--[\w-]+)?", text, re.M)
     prose = re.findall(r"--[\w-]+", text) if "Options:" not in text else []
     return {option for line in lines for option in line if option} | set(prose)
 
@@ -32,11 +32,15 @@ def command_names(program):
         return subprocess.run([program, *command, "--help"], capture_output=True, text=True, check=True).stdout
 
     overview = help_text()
+    if "help --all" in overview:
+        overview = subprocess.run([program, "help", "--all"], capture_output=True, text=True, check=True).stdout
     common = options(overview)
     yield from (f"option {option}" for option in common)
     for command in re.findall(r"^  ([a-z][\w-]*) ", overview, re.M):
         text = help_text(command)
-        actions = re.findall(r"[{|] ?([a-z]+)\b", text.splitlines()[0])
+        subcommands = re.findall(r"^  ([a-z][\w-]*) ", text.partition("Subcommands:\n")[2].split("\n\n")[0], re.M)
+        actions = re.findall(r"[{|] ?([a-z]+)\b", text.splitlines()[0]) + subcommands
+        text += "".join(help_text(command, subcommand) for subcommand in subcommands)
         yield from (f"command {command} {action}".strip() for action in ["", *actions])
         yield from (f"option {command} {option}" for option in options(text) - common)
         if subprocess.run([program, command, "--group=0", "--help"], capture_output=True).returncode == 0:

@@ -43,7 +43,7 @@ def test_deleted_rows_come_back_and_the_only_standby_stays(make_cluster):
     words = "table", "orders", "--dbname=app", "--to=latest", "--force"
     assert "only standby" in refused(cluster, *words, "--in-place", node=standby)
     assert "overwrite the primary" in refused(cluster, *words, "--in-place", node=cluster.primary())
-    assert "takes no --switch" in refused(cluster, *words, "--switch")
+    assert "--switch is an option of `restore` without" in refused(cluster, *words, "--switch")
     assert "Expected table NAME" in refused(cluster, *words[:3])
     assert not beside(standby) and standby.value("select pid from pg_stat_wal_receiver") == receiver
 

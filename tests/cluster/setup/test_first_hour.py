@@ -101,3 +101,11 @@ def test_the_dashboard_explains_a_login_and_fits_a_phone(cluster, page):
     assert page.read("#said a", "href") == [f"https://{primary.address}:{primary.rest_port}/dashboard"]
     page.button("Pause").click()
     page.shows("#dialog", "restapi.authentication")
+
+
+def test_the_advised_restart_works_on_one_host(make_cluster):
+    cluster = init_cluster(make_cluster, size=1)
+    said = cluster.cli("edit-config", "--force", "-p", "max_connections=123").stdout
+    advised = re.search(r"pgquorum (restart .*)", said)[1]
+    assert "restarts in place" in cluster.cli(*advised.split(), "--force").stdout
+    assert cluster.settle().value("SHOW max_connections") == "123"

@@ -17,4 +17,7 @@ uint64_t backup_days_kept(const struct backup_settings *s, const json_t *backups
 /* Whether a full backup should wait, as it does from a pause until one of its intervals has passed. */
 bool backup_full_postponed(const struct backup_settings *s, const struct repository_report *seen, uint64_t now_s);
 
+/* When the interval of the schedule ends in which this time lies. `every_s` is one of the settings, and not 0. */
+int64_t backup_interval_end(const struct backup_settings *s, int64_t every_s, uint64_t at_s);
+
 #endif

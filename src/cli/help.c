@@ -191,7 +191,7 @@ static void print_commands(const struct cli *cli, bool all)
     if (!all)
         fprintf(out, "All commands, including those for repairs: %s help --all\n", cli->program);
     fprintf(out, "For a command's options and an example: %s help COMMAND\n", cli->program);
-    fputs("The manual: http://HOST:8008/docs/ on any member", out);
+    fputs("The manual: https://HOST:8008/docs/ on any member", out);
     if (help_manual_path(manual) != NULL)
         fprintf(out, ", or %s", manual);
     fputc('\n', out);

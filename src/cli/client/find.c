@@ -409,7 +409,7 @@ static int search_failed(const struct cli *cli, const struct search *s, const ch
             fprintf(cli->io.err, "  %s: %s\n", s->nodes[i].base, call->errmsg);
     }
     if (s->has_local)
-        fputs("If this host's agent is down, see `pgquorum logs`, or ask another member with -d HOST\n", cli->io.err);
+        fputs("If this host's agent is down, see `pgquorum logs`. If there are other members, ask one with -d HOST\n", cli->io.err);
     return 1;
 }
 

@@ -80,6 +80,22 @@ bool local_replay(const struct cli *cli, struct identity *ret_identity, struct r
     return ok;
 }
 
+bool local_name_members(struct cli *cli, struct buf *nodes)
+{
+    struct identity identity;
+    struct replay replay;
+    bool known = local_replay(cli, &identity, &replay);
+
+    for (unsigned i = 0; known && i < replay.state.members_nr; i++) {
+        if (replay.state.members[i].api_url[0] != '\0')
+            buf_printf(nodes, "%s%s", nodes->len > 0 ? "," : "", replay.state.members[i].api_url);
+    }
+    replay_close(&replay);
+    cli->nodes_are_own = nodes->len > 0;
+    cli->nodes = cli->nodes_are_own ? buf_cstr(nodes) : NULL;
+    return cli->nodes_are_own;
+}
+
 int local_running(const struct cli *cli)
 {
     return cli_error(cli, "pgquorum runs here: stop it first (systemctl stop pgquorum), then run this again");

@@ -19,6 +19,9 @@ int local_raft_open(struct cli *cli, bool make, struct port_fs *ret);
 /* Reads raft.data_dir without its lock, and as its owner; prints nothing. False: it is missing, new or damaged, or the
  * node was never admitted. Close *ret in any case. */
 bool local_replay(const struct cli *cli, struct identity *ret_identity, struct replay *ret);
+/* The configuration file of `init` names only this host, but the Raft directory knows the others. Points cli->nodes at
+ * them, in `nodes`. False if it knows none. */
+bool local_name_members(struct cli *cli, struct buf *nodes);
 int local_running(const struct cli *cli); /* "pgquorum runs here: stop it first"; returns 1 */
 /* Whoever holds the lock of the Raft directory; 0: nobody, so no agent runs. */
 pid_t local_agent_pid(const struct cli *cli);

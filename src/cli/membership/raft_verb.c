@@ -55,11 +55,12 @@ static void known_nodes(const struct cli *cli, const struct port_fs *fs, char *r
     storage_look_close(&look);
 }
 
-/* The node will look for the cluster where its file says, and nowhere else. */
+/* The node will look for the cluster where its file says. The file of `init` names nobody, and needs no change. */
 static void say_moved_members(const struct cli *cli, const char *base)
 {
     json_auto_t *raft = cli_get_json(cli, base, "/raft");
-    char addresses[CLI_TEXT_LEN] = "";
+    char addresses[CLI_TEXT_LEN] = "", voters[VOTERS_MAX][ADDR_LEN];
+    unsigned voters_nr = cli->config->raft.partner_addrs.n == 0 ? raft_remembered_voters(cli, voters) : 0;
     bool found = false;
 
     EACH_ITEM(json_object_get(raft, "servers"), server) {
@@ -67,7 +68,7 @@ static void say_moved_members(const struct cli *cli, const char *base)
 
         if (strcmp(member_text(server, "name"), cli->config->name) == 0)
             continue;
-        found = found || local_is_partner(cli, address);
+        found = found || local_is_partner(cli, address) || names_contain(voters, voters_nr, address);
         text_append_item(addresses, sizeof(addresses), ", ", address);
     }
     if (raft == NULL)

@@ -206,23 +206,6 @@ static void write_this_host(struct bundle *b)
     write_journal(b, buf_cstr(&journal));
 }
 
-/* The configuration file of `init` names only this host, but the Raft directory knows the others. */
-static bool name_other_members(struct cli *cli, struct buf *nodes)
-{
-    struct identity identity;
-    struct replay replay;
-    bool known = local_replay(cli, &identity, &replay);
-
-    for (unsigned i = 0; known && i < replay.state.members_nr; i++) {
-        if (replay.state.members[i].api_url[0] != '\0')
-            buf_printf(nodes, "%s%s", nodes->len > 0 ? "," : "", replay.state.members[i].api_url);
-    }
-    replay_close(&replay);
-    cli->nodes_are_own = nodes->len > 0;
-    cli->nodes = cli->nodes_are_own ? buf_cstr(nodes) : NULL;
-    return cli->nodes_are_own;
-}
-
 int doctor_bundle(struct cli *cli, const char *path, int (*report)(struct cli *cli, struct cluster *ret))
 {
     json_auto_t *secrets = json_array();
@@ -241,7 +224,7 @@ int doctor_bundle(struct cli *cli, const char *path, int (*report)(struct cli *c
     cli->io.out = open_memstream(&findings, &len);
     if (cli->io.out != NULL) {
         (void)report(cli, &c);
-        if (!c.api.present && cli->config != NULL && cli->nodes == NULL && name_other_members(cli, &nodes))
+        if (!c.api.present && cli->config != NULL && cli->nodes == NULL && local_name_members(cli, &nodes))
             (void)report(cli, &c);
         fclose(cli->io.out);
     }

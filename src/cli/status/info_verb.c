@@ -3,6 +3,7 @@
 
 #include "cli/backup/backup.h"
 #include "cli/client/connection.h"
+#include "cli/client/local.h"
 #include "cli/client/login.h"
 #include "cli/help.h"
 #include "cli/internal.h"
@@ -27,6 +28,8 @@
 #include <string.h>
 #include <time.h>
 #include <unistd.h>
+
+#define MINUTE_FORMAT "%a %F %R UTC"
 
 enum { LABEL_WIDTH = 14, TEXT_MAX = 1 << 16, DATABASES_SHOWN = 8, SERVERS_TRIED = 2, SIZES_MS = 5000 };
 
@@ -70,6 +73,14 @@ static const char *utc_text(int64_t unix_s, const char *format, char ret[NAME_LE
     if (gmtime_r(&time, &tm) == NULL || strftime(ret, NAME_LEN, format, &tm) == 0)
         snprintf(ret, NAME_LEN, "unknown");
     return ret;
+}
+
+/* One of the agent's times, which are in UTC. */
+static const char *minute_text(const char *iso, char ret[NAME_LEN])
+{
+    struct tm tm = {0};
+
+    return strptime(iso, "%FT%T", &tm) != NULL ? utc_text(timegm(&tm), MINUTE_FORMAT, ret) : iso;
 }
 
 /* ---- the cluster and its hosts ---- */
@@ -364,7 +375,7 @@ static void show_next_backup(struct info *in, const struct backup_settings *s, j
     }
     json_add(backups, "next_backup", json_time((uint64_t)next_s * 1000000, 'T'));
     json_add_text(backups, "next_type", type);
-    say(in, "next backup: %s UTC, %s", utc_text(next_s, "%a %F %R", time), type);
+    say(in, "next backup: %s, %s", utc_text(next_s, MINUTE_FORMAT, time), type);
 }
 
 static void show_rebuild(struct info *in, const struct backup_settings *s, json_t *backups)
@@ -400,7 +411,7 @@ static void show_passphrase_command(struct info *in, json_t *backups)
 static void show_backups(struct info *in)
 {
     const struct api_backups *seen = &in->cluster->api.backups;
-    char full[NAME_LEN], incremental[NAME_LEN], verify[NAME_LEN];
+    char full[NAME_LEN], incremental[NAME_LEN], verify[NAME_LEN], time[NAME_LEN];
     struct backup_settings s;
     json_t *backups;
 
@@ -420,12 +431,12 @@ static void show_backups(struct info *in)
         s.keep_s / DAY_S, s.keep_s / DAY_S == 1 ? "" : "s");
     say(in, "full %s, incremental %s, restore test %s", interval_text(s.full_every_s, full),
         interval_text(s.incremental_every_s, incremental), interval_text(s.verify_every_s, verify));
-    say(in, "last backup: %s", seen->last_backup[0] != '\0' ? seen->last_backup : "none is known");
+    say(in, "last backup: %s", seen->last_backup[0] != '\0' ? minute_text(seen->last_backup, time) : "none is known");
     show_next_backup(in, &s, backups);
     if (seen->proof_failed[0] != '\0')
-        say(in, "last restore test: FAILED at %s", seen->proof_failed);
+        say(in, "last restore test: FAILED at %s", minute_text(seen->proof_failed, time));
     else if (seen->last_proof[0] != '\0')
-        say(in, "last restore test: passed at %s", seen->last_proof);
+        say(in, "last restore test: passed at %s", minute_text(seen->last_proof, time));
     else
         say(in, "last restore test: none is known");
     show_rebuild(in, &s, backups);
@@ -478,9 +489,12 @@ struct ending {
 
 static void show_ending(struct info *in, const char *what, const struct ending *first)
 {
+    constexpr int64_t year_9999_s = 253370764800; /* RFC 5280 has that year for "no end" */
     char date[NAME_LEN];
 
-    if (first->at_s != 0) {
+    if (first->at_s >= year_9999_s) {
+        say(in, "%s: they never end", what);
+    } else if (first->at_s != 0) {
         say(in, "%s: the first ends on %s (%s of %s)", what, utc_text(first->at_s, "%F", date), first->setting,
             first->member);
     }
@@ -535,6 +549,23 @@ static void show_addresses(struct info *in)
         say(in, "%s", path);
 }
 
+/* If this host's agent is down, the other members are asked. */
+static int find_cluster(struct cli *cli, struct cluster *ret)
+{
+    buf_auto nodes = {.max = (size_t)MEMBERS_MAX * URL_LEN};
+    int rv = cli_open(cli);
+
+    if (rv != 0)
+        return rv;
+    if (cli->nodes == NULL && cli_environ(cli, "DCS_URL") == NULL && cli->config->raft.data_dir != NULL &&
+        local_agent_pid(cli) == 0)
+        (void)local_name_members(cli, &nodes);
+    rv = cluster_find(cli, NULL, ret);
+    if (cli->nodes_are_own)
+        cli->nodes = NULL;
+    return rv;
+}
+
 int info_verb(struct cli *cli)
 {
     cluster_auto c = {0};
@@ -542,7 +573,7 @@ int info_verb(struct cli *cli)
     char errmsg[ERRMSG_LEN];
     json_t *config;
     bool has_settings;
-    int rv = cluster_find(cli, NULL, &c);
+    int rv = find_cluster(cli, &c);
 
     if (rv != 0)
         return rv;

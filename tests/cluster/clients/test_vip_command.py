@@ -45,7 +45,8 @@ def test_every_host_gets_the_address(make):
     assert f"n1 has {IPV4} on eth0" in said and "n2 has not confirmed" in said and cluster.holders() == [primary]
     down.start()
     late = CabledHost(cluster, "n3")
-    late.join(token(primary, "create")["token"])
+    said = late.join(token(primary, "create")["token"])["stderr"]
+    assert "with the virtual IP stay valid" in said and "haproxy" not in said.lower(), said
     cluster.settle()
     wait_for(lambda: addresses(primary) == {"n1": IPV4, "n2": IPV4, "n3": IPV4, "w1": None}, "every host to know it")
     assert f"n3 is ready to take {IPV4} on eth0" in cluster.cli("vip").stdout

@@ -46,7 +46,7 @@ def test_the_first_screen_is_short_and_leads_to_the_rest():
     short, everything = pgquorum("--help").stdout, help_of("--all")
     assert 15 <= len(names(short)) <= 22 and {"init", "status", "info", "restore"} <= set(names(short))
     assert set(names(short)) | {"takeover", "raft", "topology"} <= set(names(everything))
-    assert "help --all" in short and "The manual: http://HOST:8008/docs/" in short
+    assert "help --all" in short and "The manual: https://HOST:8008/docs/" in short
 
 
 def test_each_subcommand_has_its_own_help():

@@ -2,6 +2,7 @@
 
 import os
 
+from lab.features.backups import backed_up_cluster, backup, backup_json
 from lab.host import init_cluster
 from lab.processes import wait_for
 
@@ -19,7 +20,7 @@ def refusal(node, *words):
 
 
 def test_every_command_sends_a_single_host_to_recover(make_cluster):
-    cluster = init_cluster(make_cluster, size=1)
+    cluster = backed_up_cluster(make_cluster, "--encrypt", size=1)
     (node,) = cluster.nodes
     node.sql("CREATE TABLE t AS SELECT 1 AS n")
     cluster.cli("edit-config", "--force", "-p", "work_mem=9MB")
@@ -39,6 +40,8 @@ def test_every_command_sends_a_single_host_to_recover(make_cluster):
     node.sql("INSERT INTO t VALUES (2)")
     assert node.value("SELECT count(*) FROM t") == 2
     assert "work_mem: 9MB" in cluster.cli("show-config").stdout
+    backup(cluster, "now")
+    assert len(backup_json(cluster, "list")["backups"]) == 2
 
     assert node.stop() == 0
     assert "pgquorum recover" in cluster.cli("raft", "reseed", "--force").stdout

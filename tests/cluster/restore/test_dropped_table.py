@@ -1,6 +1,5 @@
 """`restore table` brings a dropped table back with its definition (docs/restore/rows.md#a-dropped-table)."""
 
-import os
 import re
 import shlex
 from contextlib import closing
@@ -9,8 +8,7 @@ from pathlib import Path
 import psycopg2
 import pytest
 
-from lab.features.procedures import terminal
-from lab.features.restore import beside, restore
+from lab.features.restore import beside, refused, restore
 from lab.features.rows_back import contents, definition, now, printed_statement, psql, shop, table
 from lab.processes import run
 from lab.sql import connect, query
@@ -253,13 +251,6 @@ def test_who_names_a_table_is_not_offered_the_switch(make_cluster):
     app.sql("create table t ()")
     target = now(app)
     app.sql("drop table t")
-    keyboard, stdin = os.openpty()
-    try:
-        os.write(keyboard, b"y\ny\n")
-        with terminal(cluster.primary(), "restore", "--to", target, "--table=t", stdin=stdin) as command:
-            said = command.stdout.read()
-    finally:
-        os.close(keyboard)
-        os.close(stdin)
-    assert "has a copy of the data" in said and "Switch now?" not in said
+    assert "--table is an option of `restore dump`" in refused(cluster, "--to", target, "--table=t")
+    assert "has a copy of the data" in restore(cluster, "--to", target, "--force").stdout
     assert "RESTART YOUR APPLICATIONS" in restore(cluster, "switch", "--force").stdout

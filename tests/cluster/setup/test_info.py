@@ -51,13 +51,14 @@ def test_a_cluster_in_use_and_in_trouble(make_cluster):
         assert f"{primary.address}:{primary.pg_port}" in shown["Clients"] and "with TLS" in shown["Clients"]
         assert result["replication"]["synchronous_standbys"] == [standby.name]
         assert "encrypted, kept for 9 days full every 7 days, incremental every day" in shown["Backups"]
-        assert "last restore test: passed" in shown["Backups"]
+        tested = datetime.fromisoformat(result["backups"]["last_test"])
+        assert f"last restore test: passed at {tested:%a %F %R} UTC" in shown["Backups"]
         due = datetime.fromisoformat(result["backups"]["next_backup"])
         assert timedelta(minutes=-1) < due - datetime.now(UTC) <= timedelta(days=1) and f"{due:%H:%M}" == "02:00"
         assert shlex.split(result["backups"]["rebuild_command"])[2:] == printed_restore(set_up.stdout)
         assert shown["Maintenance"].startswith("Sun 03:00-05:00 UTC") and shown["Notified"] == "command /bin/true ..."
-        ends = min(each["expires"] for each in result["certificates"] if each["setting"] == "ssl_cert_file")
-        assert f"for clients: the first ends on {ends[:10]}" in shown["Certificates"]
+        ends = min(each["expires"] for each in result["certificates"])
+        assert f"for clients: they never end CAs and others: the first ends on {ends[:10]}" in shown["Certificates"]
         assert result["manual"].endswith("/docs/") and result["manual"] in shown["Manual"]
 
     with step("it shows no secret, but how to read the passphrase"):
@@ -76,6 +77,14 @@ def test_a_cluster_in_use_and_in_trouble(make_cluster):
     with step("a witness has no passwords, and shows the rest"):
         shown = sections(cluster, cluster.node("w1"))
         assert shown["Databases"].startswith("unknown: run this") and "--from-backup" in shown["Disaster"]
+
+    with step("so does the first host while its agent is down"):
+        first = cluster.node("n1")
+        assert first.stop() == 0
+        assert "--from-backup" in sections(cluster, first)["Disaster"]
+        first.start()
+        primary = cluster.settle()
+        (standby,) = set(cluster.databases()) - {primary}
 
     with step("so does a standby without a primary and a majority"):
         cluster.node("w1").kill_all()

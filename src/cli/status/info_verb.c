@@ -532,6 +532,8 @@ static void show_certificates(struct info *in)
     show_ending(in, "CAs and others", &others);
     if (json_array_size(certificates) == 0)
         say(in, "no member reports any");
+    else
+        say(in, "`pgquorum doctor` warns before the end of one that the agent has not renewed");
 }
 
 static void show_addresses(struct info *in)

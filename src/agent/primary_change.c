@@ -1,10 +1,13 @@
 #include "pgquorum/agent/primary_change.h"
 
 #include "pgquorum/agent/policy/eligibility.h"
+#include "pgquorum/agent/policy/reason.h"
 #include "pgquorum/base/array.h"
+#include "pgquorum/base/text.h"
 
 #include <assert.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum {
     ROUTE_LIMIT_MS = 10000,
@@ -47,8 +50,8 @@ static bool serves(const struct change_input *in)
 {
     const struct member_status *s = in->holder;
 
-    return in->lock->phase == LOCK_HELD && s != NULL && s->epoch == in->lock->epoch && s->state == PG_RUNNING &&
-           (s->role == ROLE_PRIMARY || s->role == ROLE_STANDBY_LEADER);
+    return in->lock->phase == LOCK_HELD && s != NULL && s->epoch == in->lock->epoch &&
+           (s->state == PG_RUNNING || s->still_open) && (s->role == ROLE_PRIMARY || s->role == ROLE_STANDBY_LEADER);
 }
 
 static void end_phase(struct change_watch *w, enum change_phase phase, uint64_t now_ms)
@@ -69,10 +72,25 @@ static void watch_primary(struct change_watch *w, const struct change_input *in)
     w->change.epoch = in->lock->epoch;
 }
 
-/* A holder that reports its own failure has detected it at that moment. */
+/* Whether the holder was silent for longer than its lease, and nobody has succeeded it meanwhile. */
+static bool has_lapsed(const struct change_watch *w, const struct change_input *in)
+{
+    return in->now_ms > w->since_ms + MAX(in->lock->ttl_ms, GREETING_MS) && in->lock->epoch == w->change.epoch &&
+           in->newest_epoch <= w->change.epoch;
+}
+
+static bool stops_for_its_lease(const struct member_status *s)
+{
+    return s != NULL && (same_text(s->reason_code, reason_name(REASON_lease_expiring)) ||
+                         same_text(s->reason_code, reason_name(REASON_no_lease)));
+}
+
+/* A holder that reports its own failure has detected it at that moment. One that reports it on its return has accepted
+ * no writes while it was away. */
 static void begin_fence(struct change_watch *w, const struct change_input *in)
 {
-    bool reported = in->lock->phase == LOCK_HELD || (in->lock->phase == LOCK_FREE && in->lock->released);
+    bool by_holder = in->lock->phase == LOCK_HELD || (in->lock->phase == LOCK_FREE && in->lock->released);
+    bool reported = by_holder && !has_lapsed(w, in);
 
     if (reported)
         w->since_ms = in->now_ms;
@@ -89,7 +107,7 @@ static void note_cause(struct primary_change *c, const struct change_input *in)
         c->cause = in->request == REQUEST_SWITCHOVER ? CAUSE_SWITCHOVER : CAUSE_FAILOVER;
     else if (c->cause == CAUSE_STOP && in->holder != NULL && in->holder->state == PG_CRASHED)
         c->cause = CAUSE_CRASH;
-    else if (c->cause == CAUSE_STOP && in->lock->phase == LOCK_SEALED)
+    else if (c->cause == CAUSE_STOP && (in->lock->phase == LOCK_SEALED || stops_for_its_lease(in->holder)))
         c->cause = CAUSE_LEASE_EXPIRED;
     if (c->cause != CAUSE_LEASE_EXPIRED && in->holder != NULL && (in->lock->phase == LOCK_HELD || c->detail[0] == 0))
         memcpy(c->detail, in->holder->reason, sizeof(c->detail));

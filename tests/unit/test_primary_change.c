@@ -1,4 +1,5 @@
 #include "pgquorum/agent/policy/eligibility.h"
+#include "pgquorum/agent/policy/reason.h"
 #include "pgquorum/agent/primary_change.h"
 
 #include <setjmp.h>
@@ -160,6 +161,47 @@ static void test_crash_with_a_failed_candidate_and_no_route(void **state)
     assert_false(change.routed);
 }
 
+static void test_the_checkpoint_before_a_switchover_does_not_count(void **state)
+{
+    (void)state;
+    in.request = REQUEST_SWITCHOVER;
+    holder.still_open = true;
+    for (unsigned second = 0; second < 30; second++)
+        assert_false(step(1000, LOCK_HELD, PG_STOPPING));
+    holder.still_open = false;
+    assert_false(step(500, LOCK_HELD, PG_STOPPING));
+    assert_false(step(50, LOCK_FREE, PG_STOPPED));
+    grant("b");
+    assert_false(step(5, LOCK_HELD, PG_STARTING));
+    assert_true(step(60, LOCK_HELD, PG_RUNNING));
+    assert_change(CAUSE_SWITCHOVER, (uint64_t[]){0, 50, 5, 60, 0});
+}
+
+/* Without a majority nobody revokes the lock, so the first news is the primary's own report. */
+static void test_the_absence_of_a_primary_that_returns_counts(void **state)
+{
+    (void)state;
+    assert_false(step(90000, LOCK_HELD, PG_CRASHED));
+    assert_false(step(40, LOCK_FREE, PG_STOPPED));
+    grant("b");
+    assert_false(step(5, LOCK_HELD, PG_STARTING));
+    assert_true(step(60, LOCK_HELD, PG_RUNNING));
+    assert_change(CAUSE_LEASE_EXPIRED, (uint64_t[]){90000, 40, 5, 60, 0});
+}
+
+static void test_a_stop_at_the_end_of_the_lease_is_no_crash(void **state)
+{
+    (void)state;
+    snprintf(holder.reason_code, sizeof(holder.reason_code), "%s", reason_name(REASON_lease_expiring));
+    assert_false(step(500, LOCK_HELD, PG_STOPPING));
+    assert_false(step(10, LOCK_HELD, PG_CRASHED));
+    assert_false(step(40, LOCK_FREE, PG_STOPPED));
+    grant("b");
+    assert_false(step(5, LOCK_HELD, PG_STARTING));
+    assert_true(step(60, LOCK_HELD, PG_RUNNING));
+    assert_int_equal(change.cause, CAUSE_LEASE_EXPIRED);
+}
+
 static void test_what_is_no_change(void **state)
 {
     (void)state;
@@ -183,6 +225,9 @@ int main(void)
         cmocka_unit_test_setup(test_switchover_and_route, setup),
         cmocka_unit_test_setup(test_switchover_whose_request_was_never_seen, setup),
         cmocka_unit_test_setup(test_crash_with_a_failed_candidate_and_no_route, setup),
+        cmocka_unit_test_setup(test_the_checkpoint_before_a_switchover_does_not_count, setup),
+        cmocka_unit_test_setup(test_the_absence_of_a_primary_that_returns_counts, setup),
+        cmocka_unit_test_setup(test_a_stop_at_the_end_of_the_lease_is_no_crash, setup),
         cmocka_unit_test_setup(test_what_is_no_change, setup),
     };
 

@@ -11,7 +11,8 @@
  *                  +----------+         +----------+
  *            the same primary is back    the candidate gave up
  *
- * SERVING ends with the last sign of life of the primary; `detect` is the time from there to FENCE. */
+ * SERVING ends with the last sign that the primary accepts writes, so the checkpoints before a planned stop do not
+ * count. `detect` is the time from there to FENCE. */
 
 enum change_phase { CHANGE_DETECT, CHANGE_FENCE, CHANGE_ELECT, CHANGE_PROMOTE, CHANGE_ROUTE, CHANGE_PHASES };
 enum change_cause {

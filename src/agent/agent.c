@@ -68,10 +68,12 @@ void agent_run(struct agent *a)
     agent_observe(a, &a->view);
     if (a->view.pg->run != PG_RUN_NONE || a->view.last.start_failed_ms != 0)
         a->requests.start_asked = a->view.asked.start = false;
-    if (!a->view.asked.reinit)
-        agent_end_reinitialize(a, true); /* it was about a standby, or about the time before a major upgrade (S50) */
+    if (a->sync.reinit_cancellation != NULL)
+        agent_end_reinitialize(a, a->sync.reinit_cancellation);
+    else if (!a->view.asked.reinit) /* S50 */
+        agent_end_reinitialize(a, "this member has taken the leader lock, or the cluster was upgraded");
     if (transition_sets_aside(&a->view.transition, a->view.name)) {
-        agent_end_reinitialize(a, true);
+        agent_end_reinitialize(a, "a restore or upgrade needs the data directory");
         agent_end_restart(a, ERR_CANCELED, "a restore or upgrade needs the data directory");
     }
     agent_follow_server(a);

@@ -35,6 +35,11 @@ unsigned forecast_eligible(const struct forecast *f)
     return n;
 }
 
+bool forecast_awaits_raft_leader(const struct forecast *f)
+{
+    return !f->view.raft.quorum && f->waiting[0] == '\0' && f->voters_reachable >= f->voters_needed;
+}
+
 unsigned forecast_voters_left(const struct forecast *f, const struct forecast_member *lost)
 {
     return f->voters_reachable - (lost != NULL && lost->connected_voter);

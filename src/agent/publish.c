@@ -353,6 +353,9 @@ static bool agent_make_status(struct agent *a)
     memcpy(s->reinit_granted, v->reinit.granted, sizeof(s->reinit_granted));
     s->reinit_us = pg->reinits.last_us;
     s->reinits_spent = auto_reinit_counted(v).count > v->dynconf->auto_reinit_per_day;
+    s->reinits_dropped = a->requests.reinits_dropped;
+    snprintf(s->reinit_dropped_because, REASON_LEN, "%s",
+             agent_reinitialize_dropped(a) ? a->requests.reinit_dropped_because : "");
     agent_vip_status(a, &s->vip);
     s->task_percent = pg->progress_percent;
     s->task_bytes = pg->progress_bytes;

@@ -109,16 +109,18 @@ void agent_run_restart(struct agent *a, enum restart_step step)
     agent_touch(a);
 }
 
-void agent_end_reinitialize(struct agent *a, bool dropped)
+void agent_end_reinitialize(struct agent *a, const char *dropped_because)
 {
-    if (a->requests.reinit_asked)
-        a->requests.reinit_dropped = dropped;
+    if (a->requests.reinit_asked && dropped_because != NULL) {
+        a->requests.reinit_dropped_because = dropped_because;
+        a->requests.reinits_dropped++;
+    }
     a->requests.reinit_asked = false;
 }
 
 bool agent_reinitialize_dropped(const struct agent *a)
 {
-    return a->requests.reinit_dropped;
+    return a->requests.reinit_dropped_because != NULL;
 }
 
 bool agent_reinitialize_may_refuse(const struct agent *a)
@@ -177,7 +179,7 @@ int agent_reinitialize(struct agent *a, bool force, bool from_leader, char *errm
         a->cfg.postgres.cancel(a->cfg.postgres.ctx);
     }
     a->requests.reinit_asked = true;
-    a->requests.reinit_dropped = false;
+    a->requests.reinit_dropped_because = NULL;
     a->requests.reinit_from_leader = from_leader;
     a->requests.reinit_refusal[0] = '\0';
     note_differences(a, force);

@@ -13,7 +13,8 @@ struct agent_requests {
     struct restart_order scheduled; /* at_us 0: none */
     bool scheduled_had_turn;        /* a procedure was started for it */
     bool reinit_asked, reinit_from_leader;
-    bool reinit_dropped; /* the last request has ended without a base backup */
+    const char *reinit_dropped_because; /* why the last request has ended without a base backup; NULL not so */
+    uint32_t reinits_dropped;
     enum keep_files reinit_keeps;
     char reinit_differences[2 * REASON_LEN]; /* as in pg_order */
     char reinit_refusal[ERRMSG_LEN];         /* why the last request could not keep the files that differ; "" not so */
@@ -26,6 +27,6 @@ struct agent_requests {
 void agent_run_restart(struct agent *a, enum restart_step step);
 /* These complete a pending request, and do nothing if there is none. */
 void agent_end_restart(struct agent *a, int err, const char *words);
-void agent_end_reinitialize(struct agent *a, bool dropped);
+void agent_end_reinitialize(struct agent *a, const char *dropped_because); /* a constant; NULL after a base backup */
 
 #endif

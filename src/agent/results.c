@@ -51,7 +51,7 @@ static void agent_done_ok(struct agent *a, const struct pg_result *r)
         agent_callback_stopped(a);
         break;
     case PG_ORDER_CLONE:
-        agent_end_reinitialize(a, false);
+        agent_end_reinitialize(a, NULL);
         break;
     case PG_ORDER_CHECK_DIVERGENCE:
         if (a->memory.rejoin.wal_gone_lsn != 0 && a->view.rejoin.wal_gone_lsn == 0 &&
@@ -89,7 +89,7 @@ static void agent_done_failed(struct agent *a, const struct pg_result *r)
         log_warning(a->cfg.log, "reinitialize: canceled; `pgquorum reinit --force` gives up the files that differ");
         errmsg_set(a->requests.reinit_refusal, "%s", r->errmsg);
         utf8_sanitize(a->requests.reinit_refusal, strlen(a->requests.reinit_refusal));
-        agent_end_reinitialize(a, true);
+        agent_end_reinitialize(a, "the files that differ from the primary's could not be kept");
     } else if (r->kind == PG_ORDER_POST_BOOTSTRAP) {
         agent_end_restart(a, r->err, "post_bootstrap has failed");
     } else if (r->kind == PG_ORDER_PROMOTE) {

@@ -171,6 +171,9 @@ int members_select(const struct cli *cli, const struct cluster *c, const char *r
 int members_find(struct cli *cli, const char *role, struct cluster *ret_cluster, struct selection *ret);
 /* "Are you sure you want to <action> members a, b?" unless --force. 0 or the exit code. */
 int members_confirm(const struct cli *cli, const struct selection *members, const char *action);
+/* The same for an action that stops their PostgreSQL. It first prints what /explain says that this costs. */
+int members_confirm_stop(const struct cli *cli, const struct cluster *c, const struct selection *members,
+                         const char *action);
 void members_names(const struct selection *members, char *ret, size_t len); /* "a, b" */
 /* One request to one member: its status code, 0 when there was no answer. */
 int member_call(const struct cli *cli, const struct api_member *member, const char *method, const char *path,

@@ -353,12 +353,16 @@ struct seen_member {
     uint64_t lost_ms;       /* when it fell silent, if this node has seen that and it has not returned; else 0 */
     uint64_t postmaster_us; /* the start of its last running server; 0 unknown */
     bool copied;            /* it has been without data or has taken a base backup since then */
+    bool silent;            /* it does not answer, but that may be this node's own isolation */
+    uint64_t heard_ms;      /* this and the next two are of its last known status */
+    uint64_t agent_us;
+    uint32_t reinits_dropped;
 };
 struct activity {
     struct seen_member members[MEMBERS_MAX];
     unsigned members_nr;
-    bool pause;
-    uint64_t pause_known_ms;
+    uint64_t config_version;  /* the newest in which a pause or resume was looked for; 0 none */
+    uint64_t no_primary_ms;   /* since when that finding is shown; 0 it is not */
     json_t *wrong;            /* the open alarms; this and the next two may be NULL */
     json_t *events, *samples; /* oldest first */
     uint64_t sample_ms;       /* when the next is due */

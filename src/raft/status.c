@@ -301,6 +301,8 @@ static const struct field fields[] = {
     FIELD(resumes_stream, FIELD_BOOL),
     FIELD(replay_resumed_us, FIELD_U64),
     URGENT(offers_wal, FIELD_BOOL),
+    URGENT(reinits_dropped, FIELD_U32),
+    FIELD(reinit_dropped_because, FIELD_UTF8),
     {.kind = FIELD_END},
 };
 

@@ -200,9 +200,9 @@ static void test_what_this_node_has_missed_is_no_event(void **state)
     pass_time(&rig, 1000);
     rig.agent.quorum = false;
     set_state(&rig, API_UNREACHABLE);
+    rig_set_config(&rig, "{\"pause\": true}");
     shows_for(&rig, alone, 60);
     rig.agent.quorum = true;
-    rig.agent.dynconf.pause = true;
     set_state(&rig, API_RUNNING);
     pass_time(&rig, 1000);
     assert_null(rig.http->activity.events);
@@ -226,6 +226,7 @@ static void test_the_end_of_work_is_an_event(void **state)
     rig_open(&rig);
     rig_start(&rig);
     rig.statuses[1].role = ROLE_REPLICA;
+    rig_set_config(&rig, "{}");
     set_server(&rig, PG_RUNNING, 1);
     set_server(&rig, PG_RUNNING, 2);
     set_server(&rig, PG_CREATING_REPLICA, 0);
@@ -233,9 +234,9 @@ static void test_the_end_of_work_is_an_event(void **state)
     rig.statuses[1].damage.completeness = DATA_INCOMPLETE;
     set_server(&rig, PG_CREATING_REPLICA, 0);
     set_server(&rig, PG_RUNNING, 4);
-    rig.agent.dynconf.pause = true;
+    rig_set_config(&rig, "{\"pause\": true}");
     pass_time(&rig, 1000);
-    rig.agent.dynconf.pause = false;
+    rig_set_config(&rig, "{}");
     pass_time(&rig, 1000);
     events = fetch_list(&rig, "events");
     assert_int_equal(json_array_size(events), 5);
@@ -246,7 +247,7 @@ static void test_the_end_of_work_is_an_event(void **state)
 
 static void test_a_planned_finding_that_lasts_begins_again(void **state)
 {
-    struct finding finding = {.code = "no_primary", .level = FINDING_WRONG, .planned = true};
+    struct finding finding = {.code = "commits_wait", .level = FINDING_WRONG, .planned = true};
     struct rig rig;
 
     (void)state;
@@ -261,6 +262,83 @@ static void test_a_planned_finding_that_lasts_begins_again(void **state)
     pass_time(&rig, 1000);
     assert_int_equal(count_events(&rig, "began"), 2);
     judgement = (struct judgement){0};
+    rig_close(&rig);
+}
+
+static void test_a_resume_that_is_read_late_is_no_event(void **state)
+{
+    struct rig rig;
+
+    (void)state;
+    rig_open(&rig);
+    rig_start(&rig);
+    rig_set_config(&rig, "{\"pause\": true}");
+    pass_time(&rig, 1000);
+    rig.wall_us -= 3600000000;
+    rig_set_config(&rig, "{}");
+    rig.wall_us += 3600000000;
+    pass_time(&rig, 1000);
+    assert_int_equal(count_events(&rig, "done"), 0);
+    rig_close(&rig);
+}
+
+static void test_an_ordinary_failover_is_no_alarm(void **state)
+{
+    const struct finding none = {0}, missing = {.code = "no_primary", .level = FINDING_WRONG};
+    json_auto_t *events = NULL, *samples = NULL;
+    struct rig rig;
+
+    (void)state;
+    rig_open(&rig);
+    rig_start(&rig);
+    shows_for(&rig, missing, 4);
+    shows_for(&rig, none, 6);
+    assert_null(rig.http->activity.events);
+    shows_for(&rig, missing, 12); /* it begins with the second sample */
+    events = fetch_list(&rig, "events");
+    samples = fetch_list(&rig, "samples");
+    assert_int_equal(json_array_size(events), 1);
+    assert_string_equal(text_of(events, 0, "time"), text_of(samples, 1, "time"));
+    rig_close(&rig);
+}
+
+static void test_both_members_whose_loss_took_the_majority_are_recorded(void **state)
+{
+    const struct finding alone = {.code = "no_majority", .member = "n0", .level = FINDING_RISK};
+
+    (void)state;
+    for (unsigned rebooted = 0; rebooted <= 1; rebooted++) {
+        struct rig rig;
+
+        rig_open(&rig);
+        rig_start(&rig);
+        pass_time(&rig, 1000);
+        rig.agent.quorum = false;
+        rig.agent.members[1].state = rig.agent.members[2].state = API_UNREACHABLE;
+        shows_for(&rig, alone, 90);
+        set_state(&rig, API_STARTING);
+        if (rebooted) /* otherwise this node was cut off */
+            rig.statuses[1].agent_started_us = rig.wall_us;
+        shows_for(&rig, alone, 2);
+        assert_int_equal(count_events(&rig, "began"), 2 * rebooted);
+        rig_close(&rig);
+    }
+}
+
+static void test_each_dropped_reinit_is_one_event(void **state)
+{
+    struct rig rig;
+
+    (void)state;
+    rig_open(&rig);
+    rig_start(&rig);
+    pass_time(&rig, 1000);
+    strcpy(rig.statuses[1].reinit_dropped_because, "no other standby confirms commits");
+    for (unsigned dropped = 1; dropped <= 2; dropped++) {
+        rig.statuses[1].reinits_dropped = dropped;
+        shows_for(&rig, (struct finding){0}, 3);
+        assert_int_equal(count_events(&rig, "reinit_dropped"), dropped);
+    }
     rig_close(&rig);
 }
 
@@ -322,6 +400,10 @@ int main(void)
         cmocka_unit_test(test_what_this_node_has_missed_is_no_event),
         cmocka_unit_test(test_the_end_of_work_is_an_event),
         cmocka_unit_test(test_a_planned_finding_that_lasts_begins_again),
+        cmocka_unit_test(test_a_resume_that_is_read_late_is_no_event),
+        cmocka_unit_test(test_an_ordinary_failover_is_no_alarm),
+        cmocka_unit_test(test_both_members_whose_loss_took_the_majority_are_recorded),
+        cmocka_unit_test(test_each_dropped_reinit_is_one_event),
         cmocka_unit_test(test_unknown_lag_is_left_out),
         cmocka_unit_test(test_the_lists_are_bounded),
     };

@@ -394,6 +394,28 @@ static void nothing_is_concluded_without_a_majority(void **state)
     assert_int_equal(t->j.nr, 1);
 }
 
+static void a_raft_election_needs_no_takeover(void **state)
+{
+    struct judge_scene *t = *state;
+
+    t->f.view.raft.quorum = false;
+    assert_string_equal(judge_banner(&t->in, judged(t)).title, "Work in progress");
+    lasts(t, 60);
+    assert_null(strstr(expect(t, "no_majority", "n3", FINDING_WRONG, "the summary")->advice, "takeover"));
+    assert_string_equal(judge_banner(&t->in, &t->j).outage, "no Raft leader");
+}
+
+static void the_restart_of_a_standby_is_no_risk_unless_it_lasts(void **state)
+{
+    struct judge_scene *t = *state;
+
+    set_state(t, 1, PG_RESTARTING);
+    lasts(t, 30);
+    assert_string_equal(judge_banner(&t->in, judged(t)).title, "Work in progress");
+    lasts(t, 60);
+    assert_string_equal(judge_banner(&t->in, judged(t)).title, "Action needed");
+}
+
 static void starting_agent_is_not_wrong(void **state)
 {
     struct judge_scene *t = *state;
@@ -707,6 +729,8 @@ int main(void)
         JUDGE_TEST(restart_of_the_only_successor),
         JUDGE_TEST(long_clone_is_not_wrong),
         JUDGE_TEST(nothing_is_concluded_without_a_majority),
+        JUDGE_TEST(a_raft_election_needs_no_takeover),
+        JUDGE_TEST(the_restart_of_a_standby_is_no_risk_unless_it_lasts),
         JUDGE_TEST(starting_agent_is_not_wrong),
         JUDGE_TEST(refusal_is_named_on_both_sides),
         JUDGE_TEST(a_member_that_is_too_old_is_named),

@@ -123,7 +123,7 @@ static void turn(struct site *s, struct node *n)
                                   .reports = reports};
 
     if (n->alone)
-        FINDING_ADD(&own, no_majority, n->name, "no majority");
+        FINDING_ADD(&own, no_majority, n->name, "no majority", "start the missing voters");
     for (const struct node *other = s->nodes; other < s->nodes + NODES; other++) {
         if (other != n && !other->down && !other->alone && !n->alone)
             json_add(reports, other->name, json_deep_copy(other->report));

@@ -71,6 +71,8 @@ static void fill(struct member_status *s)
     s->needs_backup = s->asks_reinit = true;
     strcpy(s->reinit_granted, "node3");
     s->reinit_us = 22;
+    s->reinits_dropped = 2;
+    strcpy(s->reinit_dropped_because, "no other standby confirms commits");
     s->own_sync_names = true;
     strcpy(s->unlinked, "node2, node3");
     s->procedure_version = 23;

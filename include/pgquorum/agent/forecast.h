@@ -61,6 +61,8 @@ bool forecast_has_foreign_sender(const struct forecast *f);
 bool forecast_has_all_commits(const struct forecast *f, const struct ha_peer *standby);
 /* How many members are eligible in an election. */
 unsigned forecast_eligible(const struct forecast *f);
+/* Whether this node reaches enough voters and lacks only a Raft leader, as during its election. */
+bool forecast_awaits_raft_leader(const struct forecast *f);
 /* How many voters remain reachable without this member, which may be NULL. */
 unsigned forecast_voters_left(const struct forecast *f, const struct forecast_member *lost);
 /* Finds the member that takes over automatically if the holder's host is lost. False if none. */

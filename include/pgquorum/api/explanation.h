@@ -41,6 +41,7 @@ JSON_DOCUMENT(api_replication, API_REPLICATION)
     X(MAYBE, has_all_commits, "It is known to have every acknowledged commit.") \
     X(MAYBE, awaits_former_primary, "It would first wait for the former primary to return.") \
     X(TEXT, if_removed, "What its removal would do to commits.") \
+    X(TEXT, if_stopped, "What a stop of only its PostgreSQL would cost, if anything.") \
     X(NUMBER, age_ms, "The age of its status.") \
     X(TEXT, reason, "What its agent does now, and why.") \
     X(TEXT, reason_code, "The [code](codes.md#reasons) for that.") \

@@ -67,6 +67,7 @@ JSON_DOCUMENT(api_data, API_DATA)
     X##_STRUCT(api_superseded, superseded, "The other major version, after an upgrade or its rollback.") \
     API_TASK(X) \
     X(BOOL, reinit_dropped, "It has dropped the last request to reinitialize.") \
+    X(TEXT, reinit_dropped_because, "Why it has.") \
     X(FLAG, reinit_keeps_files, "It keeps the files that differ, before it reinitializes.") \
     X(TEXT, reinit_refusal, "Why that has failed.") \
     X(JSON, certificate_expiry, "For each setting, when its certificate expires, in seconds since 1970.") \

@@ -345,6 +345,8 @@ struct member_status {
     char reinit_granted[NAME_LEN]; /* ... the primary names who has it, ... */
     uint64_t reinit_us;            /* ... and when this member last began one */
     bool reinits_spent;            /* auto_reinit_per_day allows it no other now */
+    uint32_t reinits_dropped;      /* the requests that this agent has accepted, and ended without a base backup */
+    char reinit_dropped_because[REASON_LEN]; /* of the last request; "" it was not dropped */
 
     /* Replication slots. */
     unsigned slots_nr;

@@ -11,15 +11,39 @@
 
 #include <stdio.h>
 
+/* A node without a majority knows only its own server. Returns what is missing for writes. */
+static const char *describe_own_server(const struct forecast *f, char ret[REASON_LEN])
+{
+    const struct forecast_member *self = FIRST_OF(f->members, f->members_nr, m, m->shown.self);
+    const struct member_status *s = self != NULL && judge_has_postgres(self) ? self->shown.status : NULL;
+    const char *name = f->view.name;
+
+    if (forecast_awaits_raft_leader(f)) {
+        snprintf(ret, REASON_LEN, "%s waits for the members to elect a Raft leader", name);
+        return "no Raft leader";
+    }
+    if (s == NULL) {
+        snprintf(ret, REASON_LEN, "%s cannot tell whether clients can write", name);
+    } else if (s->role == ROLE_PRIMARY && (s->state == PG_RUNNING || s->still_open)) {
+        snprintf(ret, REASON_LEN, "%s still runs as the primary", name);
+    } else {
+        snprintf(ret, REASON_LEN, "%s %srefuses writes. It cannot tell whether another member accepts them", name,
+                 s->state == PG_RUNNING ? "is read-only, and " : "");
+    }
+    return "no majority";
+}
+
 /* Returns what is missing for writes, or NULL. */
 static const char *describe_primary(const struct judge_input *in, char ret[REASON_LEN])
 {
     const struct ha_view *v = &in->forecast->view;
     const struct forecast_member *holder = forecast_holder(in->forecast);
 
+    if (!v->raft.quorum)
+        return describe_own_server(in->forecast, ret);
     if (!judge_informed(in)) {
         snprintf(ret, REASON_LEN, "%s cannot tell whether clients can write", v->name);
-        return v->raft.quorum ? NULL : "no majority";
+        return NULL;
     }
     if (holder == NULL) {
         snprintf(ret, REASON_LEN, "no member holds the leader lock");

@@ -57,6 +57,19 @@ static const char *own_refusal(const struct judge_input *in, enum text_code *cod
     return in->removed || refusing >= f->voters_needed || refusing == in->peers_nr ? cause : NULL;
 }
 
+static void add_no_majority(struct judgement *j, const struct judge_input *in)
+{
+    const struct ha_view *v = &in->forecast->view;
+    bool elects = forecast_awaits_raft_leader(in->forecast);
+    const char *advice = elects ? "wait a few seconds for its election. If this lasts, check the network between "
+                                  "all of them, and their logs"
+                                : "start the missing voters, or repair the network between them: they may have newer "
+                                  "commits. Only if they are lost, run `pgquorum takeover`";
+
+    FINDING_ADD(j, no_majority, v->name, in->leader_text, advice)->grace_ms =
+        elects || v->raft.unmet ? GRACE_MOMENT_MS : 0;
+}
+
 void judge_contact(struct judgement *j, const struct judge_input *in)
 {
     const struct forecast *f = in->forecast;
@@ -71,8 +84,7 @@ void judge_contact(struct judgement *j, const struct judge_input *in)
     } else if (f->waiting[0] != 0) {
         FINDING_ADD(j, no_cluster, name, name, f->waiting)->grace_ms = GRACE_MOMENT_MS;
     } else if (!f->view.raft.quorum) {
-        FINDING_ADD(j, no_majority, name, in->leader_text)->grace_ms =
-            f->voters_reachable >= f->voters_needed || f->view.raft.unmet ? GRACE_MOMENT_MS : 0;
+        add_no_majority(j, in);
     } else if (!judge_informed(in)) {
         FINDING_ADD(j, catching_up, name, name);
     }

@@ -57,6 +57,19 @@ static bool has_just_started(const struct judge_input *in, const struct forecast
     return judge_present(m) && is_recent(in, m->shown.status->agent_started_us);
 }
 
+/* Whether the finding may come from a member's start, or from a restart of its PostgreSQL on request. A standby streams
+ * only a moment after its restart. */
+static bool start_explains(const struct judge_input *in, const struct forecast_member *m, const struct finding *f)
+{
+    bool is_about_it = same_text(m->shown.name, f->member);
+
+    if (!judge_present(m) || (!is_about_it && f->member[0] != '\0'))
+        return false;
+    if (has_just_started(in, m) || m->shown.status->state == PG_RESTARTING)
+        return true;
+    return is_about_it && m->shown.status->state == PG_RUNNING && is_recent(in, m->shown.status->postmaster_start_us);
+}
+
 /* Whether the first primary of a new cluster is being created or started. */
 static bool is_bootstrapping(const struct judge_input *in)
 {
@@ -74,6 +87,8 @@ bool judge_is_planned(const struct judge_input *in, const struct finding *f)
         return f->in_grace && procedure_is_recent(in);
     if (same_text(f->code, "pending_restart"))
         return judge_procedure_interrupts(in);
+    if (same_text(f->code, "no_majority")) /* the election of a Raft leader */
+        return f->in_grace && forecast_awaits_raft_leader(in->forecast);
     if (!text_listed(effects, f->code))
         return false;
     if (same_text(f->code, "no_primary") && is_bootstrapping(in))
@@ -82,6 +97,5 @@ bool judge_is_planned(const struct judge_input *in, const struct finding *f)
         return false;
     if (judge_procedure_interrupts(in) || primary_moves(in))
         return true;
-    return ANY_OF(in->forecast->members, in->forecast->members_nr, m,
-                  (f->member[0] == '\0' || same_text(m->shown.name, f->member)) && has_just_started(in, m));
+    return ANY_OF(in->forecast->members, in->forecast->members_nr, m, start_explains(in, m, f));
 }

@@ -424,6 +424,7 @@ static void gather_asked(struct agent *a, struct ha_view *v)
     const char *cancellation = reinit_cancellation(a, v);
     bool ends;
 
+    a->sync.reinit_cancellation = cancellation;
     if (cancellation != NULL) {
         log_warning(a->cfg.log, "reinitialize: canceled, because %s", cancellation);
         v->asked.reinit = v->asked.from_leader = false;

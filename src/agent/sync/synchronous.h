@@ -26,9 +26,10 @@ struct agent_sync {
     bool wanted_known, wanted_user;
     char wanted[SYNC_NAMES_LEN]; /* the synchronous_standby_names that was last requested */
     uint64_t wanted_ms;
-    char loaded[SYNC_NAMES_LEN]; /* the value that the running primary uses */
-    int loaded_pid;              /* that primary's process ID; 0 none */
-    uint64_t loaded_lsn;         /* its flush position when the value was first seen in use */
+    char loaded[SYNC_NAMES_LEN];     /* the value that the running primary uses */
+    int loaded_pid;                  /* that primary's process ID; 0 none */
+    uint64_t loaded_lsn;             /* its flush position when the value was first seen in use */
+    const char *reinit_cancellation; /* why the newest view gives up a `reinit`; NULL it does not */
     bool hurry;
     uint64_t shut_out_ms;  /* since when the primary is open with its clients shut out; 0 it is not */
     bool admits;           /* the newest view lets them in */

@@ -1,4 +1,6 @@
 #include "cli/client/foreign.h"
+#include "pgquorum/api/explanation.h"
+#include "pgquorum/base/array.h"
 #include "pgquorum/base/text.h"
 
 #include <string.h>
@@ -90,6 +92,21 @@ int members_confirm(const struct cli *cli, const struct selection *members, cons
     if (rv != 0)
         return rv;
     return sure ? 0 : cli_error(cli, "Aborted %s", action);
+}
+
+int members_confirm_stop(const struct cli *cli, const struct cluster *c, const struct selection *members,
+                         const char *action)
+{
+    document_auto struct api_explanation explained =
+        api_explanation_take(cli_flag(cli, "force") ? NULL : cli_get_json(cli, c->base, "/explain"));
+
+    EACH_SELECTED(members, member) {
+        const struct api_prospect *row = FIND_NAMED(explained.members, explained.members_nr, member->name);
+
+        if (row != NULL && row->if_stopped[0] != '\0')
+            cli_say(cli, "While PostgreSQL on %s is down, %s.", member->name, row->if_stopped);
+    }
+    return members_confirm(cli, members, action);
 }
 
 int member_call(const struct cli *cli, const struct api_member *member, const char *method, const char *path,

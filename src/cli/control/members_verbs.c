@@ -82,8 +82,13 @@ static enum reinit_outcome reinit_outcome(const struct cli *cli, const struct ap
     document_auto struct api_status status = api_status_take(member_get_json(cli, member, "/patroni"));
 
     reinit_progress(cli, member, &status, pace);
-    if (status.pgquorum.reinit_dropped)
+    if (status.pgquorum.reinit_dropped) {
+        const char *cause = status.pgquorum.reinit_dropped_because;
+
+        (void)cli_error(cli, "%s has dropped the request, and keeps its data%s%s.", member->name,
+                        cause[0] != '\0' ? ", because " : ". Its log says why", cause);
         return REINIT_DROPPED;
+    }
     if (status.state == API_RUNNING && !same_text(status.postmaster_start_time, old_start))
         return REINIT_DONE;
     return REINIT_RUNS;
@@ -109,7 +114,7 @@ static int reinit_wait(const struct cli *cli, struct selection *members, const j
             if (outcome == REINIT_DONE)
                 cli_say(cli, "Reinitialize is completed on: %s", name);
             else
-                rv = cli_error(cli, "%s has dropped the request, and keeps its data. Its log says why.", name);
+                rv = 1;
             selection_remove(members, i);
             memmove(&paces[i], &paces[i + 1], (MEMBERS_MAX - i) * sizeof(*paces));
         }
@@ -202,14 +207,14 @@ static void reinit_warn(const struct cli *cli, const struct api_member *primary)
     }
 }
 
-static int reinit_members(const struct cli *cli, struct selection *members)
+static int reinit_members(const struct cli *cli, const struct cluster *c, struct selection *members)
 {
     int rv = cli->args.texts_nr > 1 ? 0 : reinit_ask(cli, members);
     json_auto_t *old_starts = json_object(); /* of the servers, by name */
     size_t i = 0;
 
     if (rv == 0 && members->nr > 0)
-        rv = members_confirm(cli, members, "reinitialize");
+        rv = members_confirm_stop(cli, c, members, "reinitialize");
     if (rv != 0)
         return rv;
     while (i < members->nr) {
@@ -242,7 +247,7 @@ int reinit_verb(struct cli *cli)
     if ((rv = members_find(cli, "replica", &c, &members)) != 0 || (rv = witnesses_leave(cli, &members)) != 0)
         return rv;
     reinit_warn(cli, cluster_leader(&c));
-    return reinit_members(cli, &members);
+    return reinit_members(cli, &c, &members);
 }
 
 /* ---- flush ---- */

@@ -29,14 +29,15 @@ static bool version_valid(const char *text)
     return parts == 2 || parts == 3;
 }
 
-static int restart_confirm(const struct cli *cli, const struct selection *members, const char *scheduled)
+static int restart_confirm(const struct cli *cli, const struct cluster *c, const struct selection *members,
+                           const char *scheduled)
 {
     char names[MEMBERS_MAX * (NAME_LEN + 2)];
     bool sure;
     int rv;
 
     if (scheduled[0] == '\0')
-        return members_confirm(cli, members, "restart");
+        return members_confirm_stop(cli, c, members, "restart");
     if (cli_flag(cli, "force"))
         return 0;
     members_names(members, names, sizeof(names));
@@ -128,7 +129,7 @@ static int restart_members(const struct cli *cli, const struct cluster *c, struc
         cli_say(cli, "No restart is pending on any of these members");
         return 0;
     }
-    rv = restart_confirm(cli, members, scheduled);
+    rv = restart_confirm(cli, c, members, scheduled);
     if (rv == 0)
         rv = restart_version(cli, version, sizeof(version));
     if (rv != 0)

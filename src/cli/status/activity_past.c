@@ -179,6 +179,10 @@ static json_t *event_text(const json_t *event)
         return resolved_text(json_given(event, "resolved"));
     if (json_given(event, "done") != NULL)
         return done_text(event);
+    if (json_given(event, "reinit_dropped") != NULL) {
+        return json_sprintf("%s was not reinitialized and keeps its data, because %s", member,
+                            member_text(event, "reinit_dropped"));
+    }
     if (json_given(event, "agent") != NULL)
         return json_sprintf("the agent of %s %s", member, member_text(event, "agent"));
     return json_sprintf("%s: %s -> %s", member, member_text(event, "from"), member_text(event, "to"));

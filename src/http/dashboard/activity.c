@@ -8,9 +8,12 @@
 #include "pgquorum/agent/findings/alarms.h"
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/policy/reason.h"
+#include "pgquorum/agent/policy/wall_clock.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/text.h"
+#include "pgquorum/config/dynconf_value.h"
+#include "pgquorum/raft/state.h"
 
 #include <stdio.h>
 #include <string.h>
@@ -22,6 +25,7 @@ enum {
     EVENTS_MAX = 100,
     OUTDATED_MS = 20000, /* what was last known so long ago may have changed at any time */
     WELL_MS = 5000,      /* between two stages of an outage, a moment can be without a finding */
+    ORDINARY_MS = 10000, /* a failover, or the restart of an agent, takes less */
 };
 
 static json_t *time_json(const struct http *h, uint64_t ago_ms)
@@ -65,6 +69,11 @@ static bool is_current(const struct http *h, uint64_t known_ms)
     return known_ms != 0 && http_now(h) - known_ms <= OUTDATED_MS;
 }
 
+static bool is_recent(const struct http *h, uint64_t wall_us)
+{
+    return clock_recent(wall_us, OUTDATED_MS * UINT64_C(1000), h->clock->wall_us(h->clock->ctx));
+}
+
 static bool is_informed(const struct http *h, const struct judgement *j)
 {
     return agent_quorum(h->agent) && judgement_find(j, "catching_up", h->config->name) == NULL;
@@ -85,6 +94,14 @@ static bool state_is_known(const struct judgement *j, const struct agent_member 
     return m->state != API_UNREACHABLE || (lost != NULL && !lost->in_grace);
 }
 
+static void add_state(struct http *h, const struct seen_member *seen, enum api_state to, uint64_t ago_ms)
+{
+    add_event(h,
+              json_pack("{s:s, s:s, s:s}", "member", seen->name, "from", api_state_text(seen->state), "to",
+                        api_state_text(to)),
+              ago_ms);
+}
+
 static void note_state(struct http *h, struct seen_member *seen, const struct agent_member *m)
 {
     bool lost = m->state == API_UNREACHABLE;
@@ -94,10 +111,7 @@ static void note_state(struct http *h, struct seen_member *seen, const struct ag
         seen->lost_ms = 0;
     if (seen->state == API_OTHER_STATE || seen->state == m->state)
         return;
-    add_event(h,
-              json_pack("{s:s, s:s, s:s}", "member", m->name, "from", api_state_text(seen->state), "to",
-                        api_state_text(m->state)),
-              ago_ms);
+    add_state(h, seen, m->state, ago_ms);
     if (lost)
         seen->lost_ms = http_now(h) - ago_ms;
 }
@@ -125,6 +139,19 @@ static void note_server(struct http *h, struct seen_member *seen, const struct a
     }
 }
 
+static void note_status(struct http *h, struct seen_member *seen, const struct agent_member *m)
+{
+    const struct member_status *s = m->status;
+
+    if (s == NULL || m->absent)
+        return;
+    if (seen->heard_ms != 0 && s->reinits_dropped > seen->reinits_dropped && s->reinit_dropped_because[0] != '\0')
+        add_event(h, json_pack("{s:s, s:s}", "member", m->name, "reinit_dropped", s->reinit_dropped_because), 0);
+    seen->reinits_dropped = s->reinits_dropped;
+    seen->agent_us = s->agent_started_us;
+    seen->heard_ms = http_now(h) - MIN(m->age_ms, http_now(h));
+}
+
 static void note_members(struct http *h, const struct agent_member *members, unsigned n, const struct judgement *j)
 {
     struct activity *a = &h->activity;
@@ -135,14 +162,17 @@ static void note_members(struct http *h, const struct agent_member *members, uns
         const struct agent_member *m = &members[i];
         const struct seen_member *before = find_seen(a, m->name);
         struct seen_member *seen = &next[i];
+        bool known = state_is_known(j, m);
 
-        if (before != NULL && is_current(h, before->known_ms))
+        if (before != NULL && (!known || is_current(h, before->known_ms)))
             *seen = *before;
         memcpy(seen->name, m->name, sizeof(seen->name));
-        if (!state_is_known(j, m))
+        seen->silent = !known;
+        if (!known)
             continue;
         note_state(h, seen, m);
         note_server(h, seen, m, differ);
+        note_status(h, seen, m);
         seen->state = m->state;
         seen->known_ms = http_now(h);
     }
@@ -150,17 +180,32 @@ static void note_members(struct http *h, const struct agent_member *members, uns
     a->members_nr = n;
 }
 
+static bool pauses(const struct state_config *config)
+{
+    json_auto_t *document = json_from_text(config->json);
+
+    return dynconf_flag(document, "pause");
+}
+
+/* A pause or resume is a stored version of the configuration, and has its time. When this node reads that version says
+ * nothing: it may be catching up. */
 static void note_pause(struct http *h, const struct judgement *j)
 {
     struct activity *a = &h->activity;
-    const struct dynconf *d = agent_dynconf(h->agent);
+    const struct state *s = agent_state(h->agent);
+    uint64_t wall_us = h->clock->wall_us(h->clock->ctx);
 
-    if (!is_informed(h, j) || d->provisional)
+    if (!is_informed(h, j))
         return;
-    if (is_current(h, a->pause_known_ms) && a->pause != d->pause)
-        add_event(h, json_pack("{s:s}", "done", d->pause ? "pause" : "resume"), 0);
-    a->pause = d->pause;
-    a->pause_known_ms = http_now(h);
+    for (unsigned i = s->config_old_nr; i > 0 && a->config_version != 0; i--) {
+        const struct state_config *before = &s->config_old[i - 1], *after = i > 1 ? &s->config_old[i - 2] : &s->config;
+
+        if (after->version > a->config_version && is_recent(h, after->wall_us) && pauses(after) != pauses(before)) {
+            add_event(h, json_pack("{s:s}", "done", pauses(after) ? "pause" : "resume"),
+                      (wall_us - MIN(wall_us, after->wall_us)) / 1000);
+        }
+    }
+    a->config_version = s->config.version;
 }
 
 /* ---- alarms ----
@@ -179,6 +224,8 @@ static uint64_t age_ms(const struct http *h, const struct finding *f)
 
     if (same_text(f->code, "member_unreachable") && seen != NULL && seen->lost_ms != 0)
         return http_now(h) - seen->lost_ms;
+    if (same_text(f->code, "no_primary"))
+        return http_now(h) - h->activity.no_primary_ms;
     return f->lasted_ms;
 }
 
@@ -231,6 +278,12 @@ static bool reason_is_late(const struct agent_member *m)
            same_text(m->status->reason_code, reason_name(REASON_in_progress));
 }
 
+/* A short time without a primary is no alarm, because the failover or the restart that ends it is an event itself. */
+static bool is_alarm(const struct http *h, const struct finding *f)
+{
+    return f->level == FINDING_WRONG && (!same_text(f->code, "no_primary") || age_ms(h, f) >= ORDINARY_MS);
+}
+
 static void note_findings(struct http *h, const struct agent_member *members, unsigned n, const struct judgement *j)
 {
     struct activity *a = &h->activity;
@@ -240,8 +293,12 @@ static void note_findings(struct http *h, const struct agent_member *members, un
         return; /* every agent starts without a majority */
     if (a->wrong == NULL)
         a->wrong = json_object();
+    if (judgement_find(j, "no_primary", NULL) == NULL)
+        a->no_primary_ms = 0;
+    else if (a->no_primary_ms == 0)
+        a->no_primary_ms = http_now(h);
     EACH_OF(j->list, j->nr, f) {
-        if (f->level == FINDING_WRONG && !ANY_OF(members, n, m, same_text(m->name, f->member) && reason_is_late(m)))
+        if (is_alarm(h, f) && !ANY_OF(members, n, m, same_text(m->name, f->member) && reason_is_late(m)))
             open_alarm(h, f);
     }
     open = json_object();
@@ -250,6 +307,46 @@ static void note_findings(struct http *h, const struct agent_member *members, un
             json_object_set(open, key, alarm);
     }
     json_replace(&a->wrong, open);
+}
+
+/* ---- members that were lost while this node had no majority ---- */
+
+static bool is_long_silent(const struct http *h, const struct seen_member *seen)
+{
+    return seen != NULL && seen->silent && seen->heard_ms != 0 && seen->state != API_UNREACHABLE &&
+           http_now(h) >= seen->heard_ms + ORDINARY_MS;
+}
+
+static bool returns_from_boot(const struct http *h, const struct agent_member *m)
+{
+    const struct seen_member *seen = find_seen(&h->activity, m->name);
+
+    return is_long_silent(h, seen) && m->status != NULL && !m->absent &&
+           m->status->agent_started_us != seen->agent_us && is_recent(h, m->status->agent_started_us);
+}
+
+/* If a silence ends with the start of that member's agent, this node was not the one that was cut off. So that member
+ * was lost since its last status, and so are the others that are still silent. */
+static void note_late_losses(struct http *h, const struct agent_member *members, unsigned n)
+{
+    struct activity *a = &h->activity;
+    judgement_auto losses = {0};
+
+    if (a->wrong == NULL || !ANY_OF(members, n, m, returns_from_boot(h, m)))
+        return;
+    for (unsigned i = 0; i < a->members_nr; i++) {
+        struct seen_member *seen = &a->members[i];
+        const struct agent_member *m = FIND_NAMED(members, n, seen->name);
+
+        if (m == NULL || !is_long_silent(h, seen) || (m->state != API_UNREACHABLE && !returns_from_boot(h, m)))
+            continue;
+        add_state(h, seen, API_UNREACHABLE, http_now(h) - seen->heard_ms);
+        seen->state = API_UNREACHABLE;
+        seen->known_ms = http_now(h);
+        seen->lost_ms = seen->heard_ms;
+        seen->postmaster_us = 0;
+        open_alarm(h, FINDING_ADD(&losses, member_unreachable, seen->name, seen->name, "", "", "", "", ""));
+    }
 }
 
 /* ---- samples ---- */
@@ -273,6 +370,7 @@ void activity_note(struct http *h, const struct judgement *j)
     unsigned n = agent_members(h->agent, members, MEMBERS_MAX);
 
     recorder_run(h, members, n, j);
+    note_late_losses(h, members, n);
     note_members(h, members, n, j);
     note_pause(h, j);
     note_findings(h, members, n, j);

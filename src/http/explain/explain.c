@@ -234,11 +234,13 @@ void explain_leader(const struct forecast *f, char ret[EXPLAIN_LEN])
 
     if (f->waiting[0] != 0)
         snprintf(ret, EXPLAIN_LEN, "there is no cluster yet: %s", f->waiting);
+    else if (forecast_awaits_raft_leader(f))
+        snprintf(ret, EXPLAIN_LEN, "%s reaches %u of %u voters, which is enough, and waits for a Raft leader%s%s", v->name,
+                 f->voters_reachable, f->voters, f->missing[0] != 0 ? ". Missing: " : "", f->missing);
     else if (!v->raft.quorum)
         snprintf(ret, EXPLAIN_LEN, "%s reaches %u of %u voters and %u are needed: it cannot know whether there is a "
                                 "leader. Missing: %s",
-                 v->name, f->voters_reachable, f->voters, f->voters_needed,
-                 f->missing[0] != 0 ? f->missing : "contact with the Raft leader");
+                 v->name, f->voters_reachable, f->voters, f->voters_needed, f->missing);
     else if (remedy_commits_wait(f))
         explain_waiting_commits(f, ret);
     else if (forecast_leader_ready(f))
@@ -281,6 +283,29 @@ static const char *if_removed(const struct forecast *f, const struct forecast_me
     return f->view.sync.needs_standby ? "commits are on one disk whenever the last standby is away" : NULL;
 }
 
+/* The cost of a restart or a base backup, during which the member's agent still votes; "" none. */
+static void explain_stop(const struct forecast *f, const struct forecast_member *m, char ret[EXPLAIN_LEN])
+{
+    const struct ha_view *v = &f->view;
+    const struct forecast_member *holder = forecast_holder(f);
+
+    ret[0] = '\0';
+    if (!v->raft.quorum || !forecast_leader_ready(f) || m->candidate.witness)
+        return;
+    if (m == holder) {
+        text_append(ret, EXPLAIN_LEN, "%s", v->dynconf->standby_cluster != NULL ? "the standbys get no WAL" : "writes stop");
+        return;
+    }
+    if (v->sync.active && v->sync.needs_standby && forecast_confirming(f, m) == 0)
+        text_append(ret, EXPLAIN_LEN, "commits wait, because no other standby confirms them");
+    if (!ANY_OF(f->members, f->members_nr, other,
+                other != m && other != holder &&
+                    (other->shown.state == API_STREAMING || eligible_for(v, &other->candidate, LEAD_ELECTION)))) {
+        text_append(ret, EXPLAIN_LEN, "%s%s has the only current copy of the data, and no member could take over",
+                    ret[0] != '\0' ? "; " : "", holder->shown.name);
+    }
+}
+
 static struct api_prospect explain_row(struct json_pool *pool, const struct forecast *f,
                                        const struct forecast_member *m)
 {
@@ -311,6 +336,8 @@ static struct api_prospect explain_row(struct json_pool *pool, const struct fore
     row.query_age_ms = m->shown.status->query_age_ms;
     explain_loss(f, m, text);
     row.if_lost = json_pool_copy(pool, text);
+    explain_stop(f, m, text);
+    row.if_stopped = json_pool_copy(pool, text);
     return row;
 }
 

@@ -232,7 +232,7 @@ void details_redact(json_t *details)
 enum event_rank event_rank_of(const json_t *event)
 {
     if (json_given(event, "began") != NULL || json_given(event, "resolved") != NULL ||
-        json_given(event, "done") != NULL)
+        json_given(event, "done") != NULL || json_given(event, "reinit_dropped") != NULL)
         return EVENT_OF_FINDING;
     return json_given(event, "to") != NULL ? EVENT_OF_STATE : EVENT_OF_CLUSTER;
 }

@@ -180,6 +180,7 @@ static struct api_agent document_ours(struct http *h, struct json_pool *pool)
                              .superseded = document_upgrade(&state->transition),
                              .task = self->task,
                              .reinit_dropped = agent_reinitialize_dropped(h->agent),
+                             .reinit_dropped_because = self->reinit_dropped_because,
                              .reinit_keeps_files = agent_reinitialize_may_refuse(h->agent),
                              .reinit_refusal = agent_reinitialize_refusal(h->agent),
                              .vip = vip_document(&self->vip),

@@ -12,11 +12,6 @@ from lab import story
 from lab.processes import freeze, run, thaw, thawing, wait_for
 
 
-def events(page, words):
-    """The rows of "Recent events" that have these words."""
-    return [text for text in page.read("#events td") if words in text]
-
-
 def costs_are_on_the_first_screen(cluster, page):
     page.open(cluster.primary())
     page.shows("#members", "takes over in about")
@@ -107,13 +102,13 @@ def a_failing_reinitialization_is_one_alarm_with_its_reason(cluster, page):
     page.shows("#said", "started")
     page.authorize({})
     down = f"PostgreSQL on {standby.name} does not run"
-    wait_for(lambda: events(page, down), "the alarm", 120)
+    wait_for(lambda: page.events(down), "the alarm", 120)
     page.shows("[data-finding=postgres_down]", "could not open file [hidden]: Permission denied")
     page.shows("#events", "could not open file …: Permission denied")
     failures = standby.log().count("clone failed")
     wait_for(lambda: standby.log().count("clone failed") > failures, "another attempt", 120)
     page.wait_refresh()
-    assert len(events(page, down)) == 1 and events(page, "Resolved") == []
+    assert len(page.events(down)) == 1 and page.events("Resolved") == []
 
     for path in unreadable:
         os.unlink(path)
@@ -121,7 +116,7 @@ def a_failing_reinitialization_is_one_alarm_with_its_reason(cluster, page):
     wait_for(lambda: ended in page.read("#said")[0], "the report of its end", 180)
     page.shows("#marks", ended)
     page.shows("#events", f"Resolved: postgres down ({standby.name})")
-    assert len(events(page, down)) == len(events(page, "Resolved: postgres down")) == 1
+    assert len(page.events(down)) == len(page.events("Resolved: postgres down")) == 1
 
 
 STEPS = (
@@ -147,12 +142,12 @@ def shows_its_own_loss(page, old, new):
     """The page of a former primary that has returned."""
     page.open(old)
     page.shows("#events", f"Resolved: member unreachable ({old.name})")
-    assert len(events(page, f"{old.name} is unreachable")) == 1
-    assert len(events(page, f"Failover from {old.name} to {new.name}")) == 1
-    assert len(events(page, "Resolved: no primary")) <= 1
+    assert len(page.events(f"{old.name} is unreachable")) == 1
+    assert len(page.events(f"Failover from {old.name} to {new.name}")) == 1
+    assert len(page.events("Resolved: no primary")) <= 1
     for healthy in old.cluster.nodes:
         if healthy is not old:
-            assert [text for text in events(page, "unreachable") if text.startswith(healthy.name)] == []
+            assert [text for text in page.events("unreachable") if text.startswith(healthy.name)] == []
 
 
 def test_a_lost_primary_is_one_alarm(cluster, page):
@@ -163,7 +158,7 @@ def test_a_lost_primary_is_one_alarm(cluster, page):
     new = cluster.wait_primary(other_than=old)
     page.shows("#events", "Resolved: no primary")
     page.shows("#events", f"{old.name} is unreachable")
-    assert [text for text in events(page, "Resolved") if "unreachable" in text] == []
+    assert [text for text in page.events("Resolved") if "unreachable" in text] == []
 
     (last,) = [node for node in cluster.nodes if node not in (old, new)]
     question = page.press("Reinitialize", last, confirm=False)

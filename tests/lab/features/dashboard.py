@@ -36,6 +36,10 @@ class Page:
     def shows(self, selector, text):
         wait_for(lambda: any(text in found for found in self.read(selector)), f"{text!r} in {selector}")
 
+    def events(self, words):
+        """The rows of "Recent events" that have these words."""
+        return [text for text in self.read("#events td") if words in text]
+
     def level(self, *expected):
         wait_for(lambda: self.read("#verdict", "className")[0] in expected, f"a verdict of {expected}")
 

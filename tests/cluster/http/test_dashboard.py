@@ -215,11 +215,11 @@ def test_runbook_opens_and_events_have_no_placeholder(make_cluster, page):
     page.shows("#events", "Not a directory")
     assert "[hidden]" not in page.read("#events")[0]
     page.driver.find_element("css selector", "[data-finding=postgres_down] a").click()
-    page.shows("h2[id='1-find-the-cause']", "Find the cause")
+    page.shows("h2[id='lag']", "Lag")
     page.shows("pre", "journalctl")
     assert page.read("td") and not any(mark in page.read("article")[0] for mark in ("<!--", "```", "]("))
-    page.driver.find_element("css selector", "article a[href*='/rejoin.html']").click()
-    wait_for(lambda: page.driver.title == "Rejoining after a failover - pgquorum", "the linked page")
+    page.driver.find_element("css selector", "article a[href*='/failover.html']").click()
+    wait_for(lambda: page.driver.title == "Switchover and failover - pgquorum", "the linked page")
 
     dashboard = f"http://{primary.address}:{primary.rest_port}/dashboard"
     page.driver.get(f"{dashboard}?page=/docs/start/concepts.md#compared-with-other-tools")

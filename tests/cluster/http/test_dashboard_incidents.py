@@ -23,9 +23,9 @@ def costs_are_on_the_first_screen(cluster, page):
 def the_runbooks_have_an_index(cluster, page):
     node = cluster.primary()
     page.driver.get(f"http://{node.address}:{node.rest_port}/docs/runbooks/")
-    page.shows("h1", "Runbooks")
+    page.shows("h1", "Troubleshooting")
     page.driver.find_element("partial link text", "deleted").click()
-    page.shows("h1", "Getting rows back")
+    page.shows("h1", "Getting rows or a table back")
 
 
 def a_lock_queue_is_in_the_banner(cluster, page):

@@ -6,6 +6,7 @@
 #include "pgquorum/agent/policy/eligibility.h"
 #include "pgquorum/agent/policy/view.h"
 #include "pgquorum/agent/postgres.h"
+#include "pgquorum/agent/sync.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/text.h"
 
@@ -18,6 +19,14 @@
 static bool is_connected(const struct ha_view *v, const struct ha_peer *p)
 {
     return sender_in(v->pg, p->name, "streaming") != NULL || sender_in(v->pg, p->name, "catchup") != NULL;
+}
+
+static bool is_named_and_connected(const struct ha_view *v, const struct ha_peer *p)
+{
+    struct sync_rule rule;
+
+    sync_rule_parse(v->pg->sync_names, &rule);
+    return is_connected(v, p) && ANY_OF(rule.names, rule.names_nr, name, same_text(*name, p->name));
 }
 
 /* On a link that its WAL fills, a standby's agent is late, or connects anew. It may be silent for as long as that of a
@@ -134,10 +143,11 @@ void expected_advance(struct expected *e, const struct ha_view *v, const struct 
         bool is_listed = p->in_sync && same_text(record->primary, v->name);
         bool is_new = FIND_BY(e->list, e->nr, id, p->id) == NULL;
 
-        /* The record tells a restarted agent whom commits wait for. It may be emptied before a stopped primary
-         * starts, so that is remembered here. */
+        /* The record and the setting tell a restarted agent whom commits wait for. The record may be emptied before
+         * a stopped primary starts, so that is remembered here. */
         next[i] = standby_of(e, p->id);
-        if (is_open ? is_listed && is_new : is_listed || next[i].phase != EXPECTED_OUTSIDE)
+        if (is_open ? is_new && (is_listed || is_named_and_connected(v, p))
+                    : is_listed || next[i].phase != EXPECTED_OUTSIDE)
             next[i] = (struct expected_standby){p->id, .phase = EXPECTED_FOLLOWING};
         if (is_open)
             next[i] = advance_open(next[i], v, p, arrival_of(arrivals, p->id).suspect);

@@ -242,11 +242,24 @@ static void gather_relays(const struct agent *a, struct ha_view *v)
     memcpy(v->config.replicatefrom, self.replicatefrom, NAME_LEN);
 }
 
+/* A former holder that is being admitted again is briefly no Raft peer. It may still have the most WAL (S63). */
+static void gather_readmitted_holder(const struct agent *a, struct ha_view *v)
+{
+    const struct state *s = dcs_state(a->cfg.dcs);
+    const struct state_member *holder = s->lock.phase == LOCK_FREE ? state_find_member(s, s->lock.holder) : NULL;
+
+    if (holder == NULL || same_text(holder->name, v->name) || ha_view_peer(v, holder->name) != NULL ||
+        v->peers_nr == MEMBERS_MAX)
+        return;
+    gather_peer(a, v, &(struct dcs_peer){.info = &(struct peer_info){.id = holder->node_id}}, &v->peers[v->peers_nr++]);
+}
+
 static void gather_peers(const struct agent *a, struct ha_view *v)
 {
     v->peers_nr = 0;
     EACH_PEER(a->cfg.dcs, peer)
         gather_peer(a, v, peer, &v->peers[v->peers_nr++]);
+    gather_readmitted_holder(a, v);
     gather_replaced(dcs_state(a->cfg.dcs), v);
     gather_relays(a, v);
 }

@@ -363,6 +363,26 @@ static void test_dead_host_is_not_awaited_for_ever(void **state)
     each_layout(host_stays_dead);
 }
 
+/* The removal ends the wait of both standbys in the same moment, and the one with less WAL must still go second. */
+static void test_awaited_host_is_removed(void **state)
+{
+    (void)state;
+    for (unsigned behind = 1; behind <= 2; behind++) {
+        struct sim_node *primary = start(&asynchronous, 1);
+        const struct sim_node *ahead = &sim.nodes[(primary->index + 3 - behind) % 3];
+
+        assert_true(sim_pg_fault(&sim.nodes[(primary->index + behind) % 3].pg, SIM_PG_FREEZE_ALL, 1000));
+        sim_run(&sim, 900);
+        power_off_all();
+        boot_all_but(primary);
+        expect_no_primary(BOOT_MS);
+        assert_true(sim_propose_removal(sim_raft_leader(&sim), primary->name));
+        expect_primary(ELECTION_MS);
+        assert_ptr_equal(sim_primary(&sim), ahead);
+        sim_close(&sim);
+    }
+}
+
 static void all_boot_at_once(struct sim_node *primary)
 {
     power_off_all();
@@ -553,6 +573,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_primary_that_lost_wal_takes_a_base_backup),
         cmocka_unit_test(test_standby_returns_with_less_wal),
         cmocka_unit_test(test_dead_host_is_not_awaited_for_ever),
+        cmocka_unit_test(test_awaited_host_is_removed),
         cmocka_unit_test(test_no_wait_without_cause),
         cmocka_unit_test(test_late_standby_keeps_its_commits),
         cmocka_unit_test(test_voter_keeps_what_the_promotion_dropped),

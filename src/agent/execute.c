@@ -121,8 +121,7 @@ static uint64_t agent_fork_lsn(const struct agent *a, const struct ha_view *v)
 
 /* Whether the election at this fork has promised every commit that a synchronous standby had confirmed. Without the
  * present commit module, a client can be told of a success all the same. An agent that has not seen this member's
- * server run, as after a reboot, goes by the winner's module. Commits that needed a copy were unknown to the
- * election. Only messages depend on this. */
+ * server run, as after a reboot, goes by the winner's module. Only messages depend on this. */
 static bool agent_fork_is_lossless(const struct agent *a, const struct ha_view *v, uint64_t fork_lsn)
 {
     const struct state *s = dcs_state(a->cfg.dcs);
@@ -132,7 +131,7 @@ static bool agent_fork_is_lossless(const struct agent *a, const struct ha_view *
         return false;
     if (last == NULL || last->unsure || last->lsn != fork_lsn || last->timeline != ha_view_timeline(v))
         return false;
-    if ((v->pg->server_version != 0 && !v->pg->holds_all) || v->salvage.copied_epoch == v->lock.epoch)
+    if (v->pg->server_version != 0 && !v->pg->holds_all)
         return false;
     EACH_PEER(a->cfg.dcs, peer) {
         const struct member_status *winner = peer->status;
@@ -207,6 +206,7 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         order.keep = plan->keep;
         order.lsn = agent_fork_lsn(a, v);
         order.unconfirmed = agent_fork_is_lossless(a, v, order.lsn);
+        order.copied = v->salvage.copied_epoch == v->lock.epoch;
         trace_event(a->cfg.trace, "data.rewind", "\"from\":\"%s\"", plan->upstream.name);
         agent_order(a, &order);
         break;
@@ -214,6 +214,7 @@ static void agent_carry_out_role(struct agent *a, const struct ha_view *v, const
         order.kind = PG_ORDER_CLONE;
         order.lsn = agent_fork_lsn(a, v);
         order.unconfirmed = agent_fork_is_lossless(a, v, order.lsn);
+        order.copied = v->salvage.copied_epoch == v->lock.epoch;
         order.may_replace = plan->may_replace;
         order.keep = plan->keep;
         memcpy(order.differences, a->requests.reinit_differences, sizeof(order.differences));

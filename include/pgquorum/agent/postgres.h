@@ -511,6 +511,7 @@ struct pg_order {
     struct reinit_record reinits; /* CLONE, unless count is 0: stored before the data is changed */
     uint64_t epoch;   /* PROMOTE, START_PRIMARY. SALVAGE: the number in the name of the copy */
     bool unconfirmed; /* REWIND, CLONE: no standby has confirmed a commit that is discarded */
+    bool copied;      /* REWIND, CLONE: a copy of the data has those commits, so they are not discarded */
     /* REWIND, CLONE: the WAL after `lsn` is discarded; 0 none, or not known */
     uint64_t lsn;     /* CHECK_LOSSLESS: from this record boundary (standby's replayed LSN) ... */
     uint64_t lsn_end; /* ... is anything there that ends after this (standby's received LSN)?

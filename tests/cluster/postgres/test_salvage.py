@@ -64,6 +64,7 @@ def test_commits_that_the_primary_lost_are_kept_until_a_person_removes_them(make
     standby.start()
     assert re.search(TIMES, seen_everywhere(primary, "commits_missing", "wrong", standby, "n2 had 20 commits"))
     wait_confirming(primary)
+    assert "discarded" not in standby.log()
     standby.stop()
     standby.start()
     seen_everywhere(standby, "commits_missing", "wrong", standby, "n2 had 20 commits")

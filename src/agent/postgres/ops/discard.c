@@ -77,7 +77,7 @@ static void count(struct pg *pg, int err)
 static void begin(struct pg *pg, bool begins, op_next after)
 {
     pg->discarding[0] = '\0';
-    if (pg->op.order.lsn == 0 || pg->facts.data != PG_DATA_USED) {
+    if (pg->op.order.lsn == 0 || pg->op.order.copied || pg->facts.data != PG_DATA_USED) {
         after(pg, 0);
         return;
     }

@@ -37,6 +37,8 @@ cp -a %{_sourcedir}/usr %{buildroot}/
 /usr/bin/pgquorum
 /usr/lib/systemd/system/pgquorum.service
 /usr/lib/systemd/system/pgquorum-container.service
+/usr/lib/systemd/system/pgquorum-reboot.socket
+/usr/lib/systemd/system/pgquorum-reboot@.service
 /usr/share/bash-completion/completions/pgquorum
 %doc /usr/share/man/man1/pgquorum.1.gz
 %dir /usr/share/doc/pgquorum

@@ -20,7 +20,7 @@ install(FILES ${CMAKE_CURRENT_BINARY_DIR}/pgquorum.bash DESTINATION share/bash-c
 
 # The files in conf/ name the default prefix. The actual one is known only at install time (cmake --install --prefix).
 install(CODE "set(conf \"${PROJECT_SOURCE_DIR}/conf\")" CODE [[
-  foreach(name pgquorum.service pgquorum-container.service)
+  foreach(name pgquorum.service pgquorum-container.service pgquorum-reboot.socket pgquorum-reboot@.service)
     file(READ ${conf}/${name} unit)
     foreach(directory bin share)
       string(REPLACE /usr/local/${directory}/ ${CMAKE_INSTALL_PREFIX}/${directory}/ unit "${unit}")

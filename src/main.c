@@ -5,6 +5,7 @@
 #include "pgquorum/cli/cli.h"
 #include "pgquorum/base/limits.h"
 #include "pgquorum/pgdata/timeline_archive.h"
+#include "services/health/reboot_unit.h"
 
 #include <stdbool.h>
 #include <stdint.h>
@@ -54,6 +55,8 @@ int main(int argc, char **argv)
     }
     if (argc == 3 && strcmp(first, "backup-job") == 0)
         return job_main(argv[2]);
+    if (argc == 2 && strcmp(first, REBOOT_UNIT_VERB) == 0)
+        return reboot_unit_main();
     if (argc == 4 && strcmp(first, LONGER_SEGMENT_VERB) == 0)
         return segment_is_longer(argv[2], argv[3]) ? 0 : 1;
     if (argc == 3 && strcmp(first, END_PREFETCH_VERB) == 0) {

@@ -116,6 +116,9 @@ target_sources(core PRIVATE
   procedures/upgrade_trial.c
   procedures/rolling_restart.c
   procedures/agent_restarts.c
+  procedures/restart_steps.c
+  procedures/window_reboots.c
+  procedures/window_report.c
   procedures/rotate.c
   procedures/scrub.c
   procedures/earlier_jobs.c

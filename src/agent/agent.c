@@ -48,7 +48,8 @@ static bool wants_last_wal(const struct ha_view *v)
 
 static bool wants_unlogged(const struct agent *a)
 {
-    bool may_restart = a->status.pending_restart && restart_keeps_unlogged(agent_procedure(a));
+    bool outdated = a->status.pending_restart || a->status.host.state == HOST_OUTDATED;
+    bool may_restart = outdated && restart_keeps_unlogged(agent_procedure(a));
 
     return agent_holds(a) && (may_restart || a->status.damage.state != DAMAGE_NONE); /* a scrub may replace it */
 }

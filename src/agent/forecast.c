@@ -147,7 +147,7 @@ struct forecast *forecast_new(struct agent *agent)
     f->membership_changing = agent_membership(agent)[0] != 0 || s->replace.old_name[0] != 0;
     f->votes_moving = dcs_votes_moving(agent_dcs(agent));
     f->pair = dcs_votes(agent_dcs(agent)).pair;
-    f->reboot = reboot_turn(&s->procedures);
+    f->reboot = any_reboot_turn(&s->procedures);
     f->has_backups = backup_configured(agent_dynconf(agent)->document, &backups);
     f->sync_standbys = s->sync.standbys_nr;
     /* A lowered ttl applies once the lock record has followed it. */

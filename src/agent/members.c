@@ -325,6 +325,12 @@ void agent_publish_self_report(struct agent *a, const struct self_report *report
     agent_touch(a);
 }
 
+void agent_publish_host_status(struct agent *a, const struct host_status *host)
+{
+    a->shown.host = *host;
+    agent_touch(a);
+}
+
 static void publish_object(struct agent *a, char **field, const json_t *object)
 {
     char *text = json_object_size(object) > 0 ? json_dumps(object, JSON_COMPACT) : NULL;

@@ -176,6 +176,7 @@ static void status_traits(const struct agent *a, struct member_status *s)
     s->traits = own->traits;
     s->lacks = own->lacks;
     s->agent_library_replaced = own->agent_library_replaced;
+    s->host = a->shown.host;
     memcpy(s->cannot_serve, own->cannot_serve, sizeof(s->cannot_serve));
     for (unsigned i = 0; i < n; i++) {
         const struct member_status *other = peers[i].status;

@@ -13,6 +13,7 @@ struct agent_shown {
     uint64_t answer_ms; /* of PostgreSQL's answer that was published last */
     uint64_t repeat_ms; /* when an answer was last published although nothing urgent had changed */
     struct self_report report;
+    struct host_status host;
     struct damage_status damage;
     struct foreign_senders foreign_senders;
     enum reason code;

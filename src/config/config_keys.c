@@ -294,6 +294,7 @@ static const struct config_key keys[] = {
     {"bootstrap.dcs.disk_reserve", KEY_SIZE, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(disk_reserve), 0, 0, INT64_MAX, NULL, NULL},
     {"bootstrap.dcs.auto_reinit_per_day", KEY_INT, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(auto_reinit_per_day), 0, 0, 1000, NULL, NULL},
     {"bootstrap.dcs.maintenance_window", KEY_SCALAR, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
+    {"bootstrap.dcs.maintenance_reboot", KEY_SCALAR, KEY_COPIED, NONE, 0, 0, 0, NULL, NULL},
     {"bootstrap.dcs.scrub_every", KEY_SECONDS, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(scrub_every_ms), 604800, 0, SECONDS_MAX, NULL, NULL},
     {"bootstrap.dcs.scrub_rate", KEY_SIZE, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(scrub_rate), 33554432, 0, INT64_MAX, NULL, NULL},
     {"bootstrap.dcs.auto_heal", KEY_BOOL, KEY_IN_DYNCONF | KEY_COPIED, DYN_AT(auto_heal), 0, 0, 0, NULL, NULL},

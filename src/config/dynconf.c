@@ -226,6 +226,20 @@ static int parse_window(struct dynconf *d, struct key_error *error)
                         "days and times in UTC, such as \"Sat,Sun 03:00-05:00\"");
 }
 
+static int parse_window_reboots(struct dynconf *d, struct key_error *error)
+{
+    const json_t *value = json_given(d->document, "maintenance_reboot");
+    bool on = false;
+
+    if (member_is(d->document, "maintenance_reboot", "with_outage"))
+        d->window_reboots = REBOOTS_WITH_OUTAGE;
+    else if (value == NULL || value_parse_bool(value, &on))
+        d->window_reboots = on ? REBOOTS_ON : REBOOTS_OFF;
+    else
+        return key_expected(error, NULL, "maintenance_reboot", "on, off or with_outage");
+    return 0;
+}
+
 static bool slot_name_valid(const char *name)
 {
     size_t len = strlen(name);
@@ -531,6 +545,8 @@ static int parse_document(json_t *document, struct dynconf *ret, struct buf *war
         rv = parse_site_mode(&d, error);
     if (rv == 0)
         rv = parse_window(&d, error);
+    if (rv == 0)
+        rv = parse_window_reboots(&d, error);
     if (rv == 0)
         rv = cluster_vip_check(json_given(document, CLUSTER_VIP_KEY), error);
     if (rv == 0)

@@ -31,6 +31,7 @@
 #include "services/reserve/reserve_driver.h"
 #include "services/secrets/rotation_driver.h"
 #include "services/secrets/secret_store.h"
+#include "services/health/own_reboot.h"
 #include "services/health/own_restart.h"
 #include "services/health/self_check.h"
 #include "services/health/trials.h"
@@ -100,6 +101,7 @@ struct node {
     struct notifier notifier;
     struct self_check self_check;
     struct own_restart own_restart;
+    struct own_reboot own_reboot;
     struct damage_store damage;
     struct error_store errors;
     struct reserve_driver reserve;
@@ -239,6 +241,7 @@ static void node_run_local(struct node *n, uint64_t now_ms)
     trials_run(&n->trials, now_ms);
     self_check_run(&n->self_check, &n->trials, &n->local, now_ms);
     own_restart_run(&n->own_restart, n->agent);
+    own_reboot_run(&n->own_reboot, n->agent, now_ms);
     damage_store_run(&n->damage, n->jobs, now_ms, n->clock.wall_us(n->clock.ctx));
     error_store_run(&n->errors, now_ms);
     if (certificates_run(&n->certificates, n->config, server, now_ms, &n->local))
@@ -344,6 +347,7 @@ static void node_close(struct node *n, int code)
     join_server_close(n->join);
     api_watch_close(&n->api_watch);
     own_restart_cancel(&n->own_restart);
+    own_reboot_close(&n->own_reboot);
     role_check_reset(&n->rotation.roles);
     binding_check_reset(&n->rotation.binding);
     trials_close(&n->trials);
@@ -1073,6 +1077,7 @@ int node_run(struct config *config, const char *config_path, char *const *enviro
         n->environ_vars = environ_vars;
         n->own_restart = (struct own_restart){
             .loop = &n->loop, .log = log, .config_path = config_path, .environ_vars = environ_vars};
+        n->own_reboot = (struct own_reboot){.loop = &n->loop, .log = log};
         n->guard = guard;
         n->log = log;
         node_serve(n);

@@ -1,6 +1,8 @@
-/* The commands with which an operator installs packages on this host. */
+/* This host's package manager: its commands, its locks, and whether its updates need a reboot. */
 #ifndef PGQUORUM_OS_PACKAGES_H
 #define PGQUORUM_OS_PACKAGES_H
+
+#include "pgquorum/base/limits.h"
 
 enum { INSTALL_HINT_LEN = 96 };
 
@@ -11,5 +13,13 @@ const char *package_manager(void);
 /* The first words of a command that prints "PACKAGE: FILE" for the files that follow, and perhaps for others. The list
  * ends with NULL. NULL without a package manager. */
 const char *const *package_owner_query(void);
+
+/* These two block, and need root. */
+
+/* Whether an installation holds a lock of dpkg or rpm. With `keep_out`, this process otherwise holds them until it
+ * exits. */
+bool packages_are_busy(bool keep_out);
+/* 1 if the operating system asks for a reboot, with the packages that it names; 0 if not; -1 with the error. */
+int packages_need_reboot(char ret[REASON_LEN]);
 
 #endif

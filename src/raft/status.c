@@ -303,6 +303,8 @@ static const struct field fields[] = {
     URGENT(offers_wal, FIELD_BOOL),
     URGENT(reinits_dropped, FIELD_U32),
     FIELD(reinit_dropped_because, FIELD_UTF8),
+    URGENT(host.state, FIELD_U32),
+    FIELD(host.detail, FIELD_UTF8),
     {.kind = FIELD_END},
 };
 

@@ -5,7 +5,9 @@ add_library(services STATIC
   health/error_store.c
   health/growth.c
   health/host.c
+  health/own_reboot.c
   health/own_restart.c
+  health/reboot_unit.c
   health/self_check.c
   health/trial_attempt.c
   health/trials.c

@@ -11,6 +11,7 @@ from lab.backends.systemd import Site, boot, output, wait_streaming
 from lab.features.appliance import ADD_DBA, HOME, as_dba, init_and_join, install
 from lab.features.application import Application
 from lab.features.examples import examples, not_printed
+from lab.features.reboot import follow_reboots, set_window, update_kernel
 from lab.processes import wait_for
 from lab.sql import query
 
@@ -171,16 +172,12 @@ def maintenance_window(reader, example):
 
 
 def automatic_updates(reader, example):
-    """The hosts have no source of updates, so the test leaves the file with which an update asks for a reboot."""
-    for host in reader.hosts:
-        reader.type(host, example)
     primary, standby = reader.settle(), reader.standby()
-    standby.run("systemctl start apt-daily-upgrade")
-    assert primary.succeeds("pgquorum health may-stop")
-    standby.run("touch /run/reboot-required; systemctl start --no-block apt-daily-upgrade", check=False)
-    standby.wait_off()
-    assert "has the turn to reboot" in primary.run("pgquorum health may-stop", check=False).stdout
-    boot([standby])
+    update_kernel([standby])
+    reader.type(primary, example)
+    set_window(primary)
+    assert follow_reboots(reader.hosts, 1) == [standby]
+    assert "Rolling restart complete" in primary.text("pgquorum procedure attach")
 
 
 TASKS = {

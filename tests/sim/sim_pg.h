@@ -242,6 +242,7 @@ struct sim_pg {
     struct sim_sender senders[SIM_PG_NODES];
     struct sim_sync sync;
     struct pg_facts facts;
+    bool has_unlogged;
     char loaded_sync[SYNC_NAMES_LEN];
     struct pg_upstream upstream; /* as loaded */
     struct pg_order order;

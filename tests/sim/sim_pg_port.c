@@ -1634,7 +1634,7 @@ static void port_want_unlogged(void *ctx, bool on)
 {
     struct sim_pg *pg = ctx;
 
-    pg->facts.unlogged = on ? UNLOGGED_NONE : UNLOGGED_UNKNOWN;
+    pg->facts.unlogged = !on ? UNLOGGED_UNKNOWN : pg->has_unlogged ? UNLOGGED_SOME : UNLOGGED_NONE;
 }
 
 static void port_want_last_wal(void *ctx, bool on)

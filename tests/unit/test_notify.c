@@ -29,6 +29,7 @@ struct site {
     struct node nodes[NODES];
     unsigned raft_leader;
     enum channel_kind kind;
+    struct state_procedure window;
     const char *poison;              /* a message that contains this ... */
     enum delivery_outcome poisoned;  /* ... ends so */
     char text[MESSAGE_CHAT_MAX + 1]; /* of the last accepted message */
@@ -120,6 +121,8 @@ static void turn(struct site *s, struct node *n)
                                   .alarms = &n->alarms,
                                   .judgement = n->alone ? &own : &s->t->j,
                                   .changes = n->changes,
+                                  .window = s->window.id != 0 ? &s->window : NULL,
+                                  .wall_us = s->t->f.view.now_ms * 1000,
                                   .reports = reports};
 
     if (n->alone)
@@ -192,6 +195,31 @@ static void one_message_at_the_start_and_one_at_the_end(void **state)
     RECEIVES(s, 100000, "");
     repair(s);
     RECEIVES(s, 600, "n2: ended member_unreachable; ");
+}
+
+static void the_window_s_work_makes_one_message(void **state)
+{
+    static char running[] = "{\"patched\": [\"n0 rebooted for linux-image\"], \"first_epoch\": 1}";
+    static char ended[] = "{\"patched\": [\"n0 rebooted for linux-image\"], \"left\": {\"n2\": \"it is busy\"},"
+                          "\"pending\": [], \"first_epoch\": 1, \"last_epoch\": 2}";
+    struct site *s = *state;
+
+    s->window = (struct state_procedure){.id = 7, .data = running, .changed_us = s->t->f.view.now_ms * 1000 + 5000000};
+    RECEIVES(s, 60, "");
+    for (struct node *n = s->nodes; n < s->nodes + NODES; n++) {
+        change_primary(n, 2, "switchover");
+        json_add(json_array_get(n->changes, 0), "total_ms", json_integer(1234));
+    }
+    s->window.state = PROCEDURE_SUCCEEDED;
+    s->window.data = ended;
+    s->window.changed_us = s->t->f.view.now_ms * 1000;
+    RECEIVES(s, 600, "n1: maintenance maintenance_window; ");
+    assert_non_null(strstr(s->text, "n0 rebooted for linux-image. n2 was left without a reboot: it is busy. "
+                                    "The longest pause in writes was 1.2 s."));
+    use(s, CHANNEL_URL); /* all agents restart */
+    for (struct node *n = s->nodes; n < s->nodes + NODES; n++)
+        json_replace(&n->report, NULL);
+    RECEIVES(s, 600, "");
 }
 
 static void the_log_gets_the_start_and_the_end(void **state)
@@ -762,6 +790,7 @@ int main(int argc, char **argv)
 {
     const struct CMUnitTest tests[] = {
         TEST(one_message_at_the_start_and_one_at_the_end),
+        TEST(the_window_s_work_makes_one_message),
         TEST(the_log_gets_the_start_and_the_end),
         TEST(risks_wait_and_chosen_ones_are_never_sent),
         TEST(planned_work_is_silent_until_a_member_stays_away),

@@ -46,6 +46,7 @@ static void fill(struct member_status *s)
     s->unlogged = UNLOGGED_SOME;
     s->resumes_stream = s->offers_wal = true;
     s->replay_resumed_us = 23;
+    s->host = (struct host_status){HOST_OUTDATED, "linux-image"};
     s->holds_all = s->still_open = s->holds_received_wal = s->waited_out = true;
     s->receive_speed = 20;
     s->replay_speed = 21;
@@ -181,6 +182,7 @@ static void test_round_trip(void **state)
     assert_true(t.holds_consumers);
     assert_int_equal(t.unlogged, UNLOGGED_SOME);
     assert_true(t.resumes_stream && t.offers_wal && t.replay_resumed_us == 23);
+    assert_true(t.host.state == HOST_OUTDATED && strcmp(t.host.detail, "linux-image") == 0);
     assert_true(t.holds_all && t.still_open && t.holds_received_wal && t.waited_out);
     assert_true(t.origin.id == 7 && t.origin.parent == 5 && t.origin.lsn == 0x3000000);
     assert_true(t.receive_speed == 20 && t.replay_speed == 21);

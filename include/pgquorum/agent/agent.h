@@ -89,6 +89,7 @@ void agent_publish_reserve(struct agent *a, const struct reserve_status *reserve
 void agent_publish_growth(struct agent *a, const struct growth_status *growth);
 void agent_publish_damage(struct agent *a, const struct damage_status *damage);
 void agent_publish_self_report(struct agent *a, const struct self_report *report);
+void agent_publish_host_status(struct agent *a, const struct host_status *host);
 /* Likewise the findings that only this node can make. Takes over the text. */
 void agent_publish_findings(struct agent *a, char *text);
 
@@ -126,6 +127,9 @@ const char *agent_procedure_wait(const struct agent *a);
 bool agent_has_turn_to_restart(const struct agent *a);
 bool agent_begin_own_restart(struct agent *a);
 void agent_own_restart_failed(struct agent *a, const char *why);
+/* Whether the maintenance window needs this host's status, and whether it wants the host to reboot now. */
+bool agent_host_status_wanted(const struct agent *a);
+bool agent_has_turn_to_reboot(const struct agent *a);
 /* The view of the last decision, with the newest statuses of the other members. Valid for this turn of the loop. */
 struct ha_view;
 void agent_view(const struct agent *a, struct ha_view *ret);

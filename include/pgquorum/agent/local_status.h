@@ -7,6 +7,9 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+/* With this file, apt's daily unit runs `pgquorum reboot` at any time of the week. */
+#define REBOOT_DROP_IN "/etc/systemd/system/apt-daily-upgrade.service.d/pgquorum.conf"
+
 /* The state of this node's local configuration, as the REST API and doctor report it. */
 
 enum certificate_use {
@@ -70,6 +73,7 @@ struct local_status {
     json_t *warm;                    /* the report of the newest job "warm"; NULL none */
     const char *names_flaw;          /* names.h; NULL none */
     char replaced_library[NAME_LEN]; /* a library that was updated after the agent loaded it; "" none */
+    bool reboots_after_apt;          /* REBOOT_DROP_IN exists */
     bool reload_failed;              /* the last reload changed nothing */
     char restart_keys[REASON_LEN];   /* changed in the file, but waiting for a restart of the agent */
     char peer_problem[REASON_LEN];   /* why a new connection to a member fails with the reloaded credentials */

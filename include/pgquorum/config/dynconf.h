@@ -15,6 +15,8 @@ extern const char *const site_mode_names[SITES_SYNCHRONOUS + 1];
 
 enum { FRACTIONAL_TTL_MIN_MS = 500, FRACTIONAL_TTL_MAX_MS = 3600000 };
 
+enum window_reboots { REBOOTS_OFF, REBOOTS_ON, REBOOTS_WITH_OUTAGE };
+
 struct dynconf {
     uint32_t ttl_ms, loop_wait_ms, retry_timeout_ms; /* 3000, 1000, 1000; retry <= ttl */
     uint32_t fractional_ttl_ms; /* 0: none. Only the lease uses it; ttl_ms is the nearest whole second */
@@ -65,6 +67,7 @@ struct dynconf {
         unsigned days;              /* on which it opens: a bit for each, from Sunday; 0 all */
         unsigned start_s, length_s; /* UTC */
     } window;                       /* ours: maintenance_window; zero = none */
+    enum window_reboots window_reboots; /* ours: maintenance_reboot */
     bool manages_awaited_slots;   /* manage_synchronized_standby_slots: also without a declared logical slot */
     bool slots_strict;            /* ours: nobody takes over who would lose a declared slot */
     bool slots_automatic;         /* ours: the primary declares lasting logical slots */

@@ -193,6 +193,21 @@ enum damage_state { /* damage.h. Stored, and on the wire: add at the end only. *
 /* Whether a primary has unlogged relations. It searches for them only during a procedure that may restart it. */
 enum unlogged { UNLOGGED_UNKNOWN, UNLOGGED_NONE, UNLOGGED_SOME };
 
+/* What a member knows of its host's updates. It asks only for the maintenance window. On the wire: add at the end only. */
+enum host_state {
+    HOST_UNKNOWN,
+    HOST_CURRENT,
+    HOST_OUTDATED,   /* the operating system asks for a reboot */
+    HOST_INSTALLING, /* a package manager is at work */
+    HOST_REBOOTING,
+    HOST_FAILED, /* the unit that would reboot it has failed, or is missing */
+};
+
+struct host_status {
+    enum host_state state;
+    char detail[REASON_LEN]; /* the updated packages, or the error */
+};
+
 /* What the comparison with the other members has shown. Stored, and on the wire: add at the end only. */
 enum completeness {
     DATA_UNCOMPARED, /* new data, or no other member to compare with */
@@ -220,6 +235,7 @@ struct member_status {
     char name[NAME_LEN];
     uint64_t agent_started_us;   /* wall clock; it tells one process from the next */
     bool agent_library_replaced; /* as in struct self_report */
+    struct host_status host;
     bool agent_shortage;         /* as in struct pg_facts */
     uint32_t throttled_percent;  /* of recent CPU periods in which its cgroup ran out of quota */
     uint64_t wall_us;            /* its clock, less than a second before the status was sent; 0 unknown */

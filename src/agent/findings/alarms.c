@@ -35,6 +35,7 @@ static const char *const accepted[] = {"asynchronous",
                                        "pgbouncer_rule_inexact",
                                        "commits_on_one_disk",
                                        "delay_leaves_one_disk",
+                                       "reboot_left", /* the window's own notification has told of it */
                                        NULL};
 /* Risks that are as urgent as a failover. */
 static const char *const urgent[] = {"session_switchover", "damage_healed", NULL};
@@ -54,6 +55,7 @@ static const char *const unfinished[] = {"paused",
                                          "library_replaced",
                                          "agent_library_replaced",
                                          "members_differ",
+                                         "reboot_outside_window",
                                          NULL};
 /* What a pause or a procedure may cause for a while. */
 static const char *const interruptions[] = {

@@ -11,6 +11,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
+#include <sys/param.h>
 
 enum {
     BURST = 10, /* messages at once, and then one in each interval */
@@ -79,6 +80,8 @@ static void adopt_record(struct channel *c, const json_t *theirs)
 {
     if (member_count(theirs, "told_epoch") > c->told_epoch)
         c->told_epoch = member_count(theirs, "told_epoch");
+    if (member_count(theirs, "told_window") > c->told_window)
+        c->told_window = member_count(theirs, "told_window");
     if (member_count(theirs, "version") > c->version) {
         c->version = member_count(theirs, "version");
         json_object_clear(c->owed);
@@ -276,6 +279,17 @@ static void add_failovers(json_t *events, const struct channel *c, const json_t 
     }
 }
 
+/* The Raft log of a starting node is applied anew, so only the time tells that a procedure has ended before. */
+static void add_maintenance(json_t *events, const struct channel *c, const struct notify_view *v)
+{
+    const struct state_procedure *p = v->window;
+    bool is_new = p != NULL && p->id > c->told_window && procedure_changed_us(p, v->wall_us) >= c->start_us;
+    json_t *report = is_new ? window_report(p, v->changes) : NULL;
+
+    if (report != NULL)
+        add_event(events, "maintenance", report);
+}
+
 /* All that this node should tell the receiver, the failovers first. */
 static void find_news(json_t *events, struct channel *c, const struct notify_view *v, bool sender)
 {
@@ -284,6 +298,7 @@ static void find_news(json_t *events, struct channel *c, const struct notify_vie
     if (v->alarms->informed) {
         add_failovers(events, c, v->changes);
         c->newest_epoch = member_count(json_array_get(events, json_array_size(events) - 1), "epoch");
+        add_maintenance(events, c, v);
         if (json_array_size(events) == 0)
             c->untold_ms = 0;
         else if (c->untold_ms == 0)
@@ -449,6 +464,7 @@ bool channel_advance(struct channel *c, const struct notify_view *v)
     if (c->id[0] == 0 || c->sending != NULL)
         return false;
     snprintf(c->node, sizeof(c->node), "%s", v->name);
+    c->start_us = c->start_us != 0 ? MIN(c->start_us, v->wall_us) : v->wall_us;
     sender = compare_with_others(c, v);
     c->sending_test = 0;
     if (c->test != c->tested)
@@ -496,6 +512,8 @@ static void record_told(struct channel *c, const json_t *event)
             c->version++;
         if (json_object_del(c->subjects, key) == 0)
             c->subjects_version++;
+    } else if (member_is(event, "event", "maintenance")) {
+        c->told_window = MAX(c->told_window, member_count(event, "procedure"));
     } else {
         if (member_count(event, "epoch") > c->told_epoch)
             c->told_epoch = member_count(event, "epoch");
@@ -587,10 +605,10 @@ void channel_done(struct channel *c, uint64_t now_ms, uint64_t wall_us, enum del
 /* What compare_with_others() needs of each receiver. */
 static json_t *shared_record(const struct channel *c)
 {
-    return json_pack("{s:o, s:I, s:I, s:o, s:I, s:b}", "told", json_copy(c->told), "told_epoch",
-                     (json_int_t)c->told_epoch, "version", (json_int_t)c->version, "subjects",
-                     json_deep_copy(c->subjects), "subjects_version", (json_int_t)c->subjects_version, "failing",
-                     c->failing);
+    return json_pack("{s:o, s:I, s:I, s:I, s:o, s:I, s:b}", "told", json_copy(c->told), "told_epoch",
+                     (json_int_t)c->told_epoch, "told_window", (json_int_t)c->told_window, "version",
+                     (json_int_t)c->version, "subjects", json_deep_copy(c->subjects), "subjects_version",
+                     (json_int_t)c->subjects_version, "failing", c->failing);
 }
 
 /* A status is limited in size, so each receiver lists only how it differs from the one before. */

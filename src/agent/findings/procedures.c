@@ -121,6 +121,22 @@ static void judge_upgrade(struct judgement *j, const struct judge_input *in)
     }
 }
 
+/* An agent that has started since then may belong to a host that the owner has rebooted. */
+static void judge_left_hosts(struct judgement *j, const struct judge_input *in)
+{
+    const struct state_procedure *p = window_newest(&in->state->procedures);
+    bool counts = p != NULL && in->forecast->view.dynconf->window_reboots != REBOOTS_OFF;
+    json_auto_t *data = counts ? json_from_text(p->data) : NULL;
+
+    EACH_MEMBER(in, m)
+    {
+        const char *why = member_text(window_data_of(data).left, m->shown.name);
+
+        if (why[0] != '\0' && judge_present(m) && m->shown.status->agent_started_us < p->changed_us)
+            FINDING_ADD(j, reboot_left, m->shown.name, m->shown.name, why);
+    }
+}
+
 void judge_procedures(struct judgement *j, const struct judge_input *in)
 {
     const struct state_procedures *all = &in->state->procedures;
@@ -133,6 +149,7 @@ void judge_procedures(struct judgement *j, const struct judge_input *in)
         FINDING_ADD(j, procedure_waiting, p->member, p->kind, in->procedure_wait)->grace_ms = GRACE_OPERATION_MS;
     judge_restore(j, in);
     judge_upgrade(j, in);
+    judge_left_hosts(j, in);
     if (last->state == PROCEDURE_FAILED && wall_us < procedure_changed_us(last, wall_us) + failure_shown_us)
         FINDING_ADD(j, procedure_failed, last->member, last->kind);
     if (replaced != NULL && wall_us < procedure_changed_us(replaced, wall_us) + failure_shown_us)
@@ -147,7 +164,7 @@ void judge_reboot(struct judgement *j, const struct judge_input *in)
     if (p == NULL || p->member[0] == '\0')
         return;
     FINDING_ADD(j, reboot_unfinished, p->member, p->member)->grace_ms = GRACE_REBOOT_MS;
-    if (p->state != PROCEDURE_PARKED)
+    if (procedure_at(p) == REBOOT_PREPARE)
         return;
     for (struct finding *f = j->list; f < j->list + j->nr; f++) {
         if (f->grace_ms != 0 && (strcmp(f->member, p->member) == 0 || strcmp(f->code, "no_successor") == 0))

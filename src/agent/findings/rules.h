@@ -2,6 +2,7 @@
 #define PGQUORUM_FINDINGS_RULES_H
 
 #include "pgquorum/agent/findings/judge.h"
+#include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 
@@ -14,7 +15,7 @@
 enum {
     GRACE_MOMENT_MS = 5000,     /* a reconnection, a Raft election, a status on its way */
     GRACE_OPERATION_MS = 60000, /* a switchover, a restart, a rewind */
-    GRACE_REBOOT_MS = 600000,
+    GRACE_REBOOT_MS = REBOOT_MS,
 };
 
 #define NODE(name) void name(struct judgement *j, const struct judge_input *in);

@@ -255,4 +255,6 @@ void judge_own_file(struct judgement *j, const struct judge_input *in)
         FINDING_ADD(j, agent_restart_needed, name, name, local->restart_keys);
     if (local->replaced_library[0] != 0)
         FINDING_ADD(j, agent_library_replaced, name, name, local->replaced_library);
+    if (local->reboots_after_apt)
+        FINDING_ADD(j, reboot_outside_window, name, name, REBOOT_DROP_IN);
 }

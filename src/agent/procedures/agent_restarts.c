@@ -11,20 +11,6 @@
 #include "pgquorum/base/json.h"
 #include "pgquorum/raft/state.h"
 
-/* `done` has the names of the members that have had their turns, and may be NULL. */
-const struct procedure_member *agent_restart_next(const struct procedure_view *v, const json_t *done)
-{
-    const struct procedure_member *next = NULL;
-
-    EACH_OF(v->members, v->members_nr + v->witnesses_nr, m) {
-        bool due = m->status != NULL && m->status->agent_library_replaced && !json_has_text(done, m->name);
-
-        if (due && (next == NULL || next->leader))
-            next = m;
-    }
-    return next;
-}
-
 /* An agent that restarts is a missing voter, so all others must be there (S78). Returns true, or waits. */
 static bool all_at_rest(struct procedure_call *c)
 {
@@ -37,13 +23,11 @@ void agent_restart_give_turn(struct procedure_call *c, const struct procedure_me
 {
     if (!all_at_rest(c))
         return;
-    c->restart.steps++;
-    procedure_say(c, "Step %d: restarting the agent of %s", (int)c->restart.steps, m->name);
     c->restart.agent_started_us = m->status->agent_started_us;
     if (c->restart.agents == NULL)
         c->restart.agents = procedure_own(c, json_array());
     json_array_append_new(c->restart.agents, json_string(m->name));
-    procedure_go(c, RESTART_AGENT, m->name);
+    restart_begin_step(c, RESTART_AGENT, "restarting the agent of", m);
 }
 
 void agent_restart_await(struct procedure_call *c)
@@ -54,13 +38,15 @@ void agent_restart_await(struct procedure_call *c)
         c->failing = true;
         procedure_wait(c, &c->turn, "it does not answer");
     } else if (s->agent_started_us != c->restart.agent_started_us) {
+        c->window.cause = "an updated library";
+        window_note_patched(c, "restarted its agent");
         procedure_say(c, "Success: restart of the agent on member %s", c->turn.name);
         procedure_go(c, FIRST_STEP, "");
     } else if (s->procedure_error[0] != '\0') {
         procedure_say(c, "The agent of member %s was not restarted; its log says why", c->turn.name);
         c->restart.agent_refused = true;
         procedure_go(c, FIRST_STEP, "");
-    } else if (procedure_stopping(c)) {
+    } else if (procedure_stopping(c) || window_has_closed(c)) {
         procedure_go(c, FIRST_STEP, "");
     } else if (all_at_rest(c)) {
         c->step->task = TASK_RESTART_AGENT;

@@ -191,7 +191,7 @@ static bool window_is_urgent(const struct procedure_view *v)
     bool due = window_restart_due(v, &restart);
 
     state_procedure_close(&restart);
-    return due && (last == NULL || !same_text(last->author, AUTHOR_WINDOW) ||
+    return due && (last == NULL || !window_owns(last) ||
                    v->wall_us / 1000000 >= procedure_changed_us(last, v->wall_us) / 1000000 + WINDOW_REST_S);
 }
 

@@ -16,7 +16,7 @@
 enum { FAILING_MS = 15000 }; /* the wait for a member that does not answer, or fails to start */
 
 /* The parts that kinds are made of. Each has its steps (procedure_steps.def) and its data (procedure_data.h). */
-#define MACHINES(X) X(restart) X(backup) X(setup) X(proof) X(scrub) X(reboot) X(restore) X(upgrade) X(rotate)
+#define MACHINES(X) X(restart) X(window) X(backup) X(setup) X(proof) X(scrub) X(reboot) X(restore) X(upgrade) X(rotate)
 #define MACHINE_CONSTANT(machine) MACHINE_##machine,
 #define MACHINE_DATA(machine) struct machine##_data machine;
 enum { MACHINES(MACHINE_CONSTANT) MACHINE_site /* has no data */ };
@@ -174,12 +174,49 @@ struct job_report procedure_job(struct procedure_call *c, const struct procedure
 /* Ends the procedure. The member supplies the job's error when the log is shown. Returns false. */
 bool procedure_job_failed(struct procedure_call *c, const struct procedure_member *m, const char *what);
 
+/* ---- restart_steps.c ---- */
+
+/* Logs the step as "Step N: DOING MEMBER", notes how the member runs, and goes to that step. */
+void restart_begin_step(struct procedure_call *c, enum step_id step, const char *doing,
+                        const struct procedure_member *m);
+/* Ends the procedure if the member whose turn it is has refused its new configuration. Returns whether it has. */
+bool restart_fell_back(struct procedure_call *c);
+
+/* ---- maintenance_window.c ---- */
+
+bool window_restart_due(const struct procedure_view *v, struct state_procedure *ret); /* as procedure_due() */
+/* Whether the window has yet to reboot this member's host, or to find out if it has to. */
+bool window_host_is_open(const struct procedure_view *v, const struct window_data *d, const struct procedure_member *m);
+const struct procedure_member *agent_restart_next(const struct procedure_view *v, const json_t *done); /* NULL none */
+/* The rest, like window_report.c, does nothing for a procedure that is not the window's. */
+void window_prepare(struct procedure_call *c);
+bool window_has_closed(const struct procedure_call *c);
+/* Whether a switchover now would cost a consumer its replication slot. */
+bool window_would_lose_slots(const struct procedure_call *c, const struct procedure_member *leader);
+enum { WINDOW_SLOTS_MS = 60000 }; /* for the standbys to copy a slot */
+enum { UNLOGGED_MS = 10000 };     /* for the primary to report whether it has unlogged tables; 0.9.0 never does */
+
+/* ---- window_report.c ---- */
+
+/* Call when a turn begins, with the updated packages or "", and when it has succeeded. */
+void window_note_cause(struct procedure_call *c, const struct member_status *status, const char *packages);
+void window_note_patched(struct procedure_call *c, const char *what);
+/* Call when the procedure ends, for whatever reason. */
+void window_wind_up(struct procedure_call *c);
+
+/* ---- window_reboots.c ---- */
+
+/* The host to deal with next, or NULL. `restart` is the member whose PostgreSQL would be restarted next, or NULL. */
+const struct procedure_member *window_next_host(const struct procedure_call *c, const struct procedure_member *restart);
+void window_give_turn(struct procedure_call *c, const struct procedure_member *m);
+void window_await_reboot(struct procedure_call *c);
+
 /* ---- the kinds ---- */
 
 void rolling_restart_next(struct procedure_call *c);
 const char *rolling_restart_refusal(const struct state *s, json_t *arguments);
-/* The agents' turns in the maintenance window (agent_restarts.c). The first returns NULL if none is due. */
-const struct procedure_member *agent_restart_next(const struct procedure_view *v, const json_t *done);
+void rolling_restart_give_up(struct procedure_call *c, const char *member);
+/* The agents' turns in the maintenance window (agent_restarts.c). */
 void agent_restart_give_turn(struct procedure_call *c, const struct procedure_member *m);
 void agent_restart_await(struct procedure_call *c);
 void single_restart_next(struct procedure_call *c);
@@ -205,7 +242,11 @@ bool scrub_due(const struct procedure_view *v, struct state_procedure *ret); /* 
 bool scrub_is_urgent(const struct procedure_view *v);                        /* one is due for a damaged member */
 void reboot_next(struct procedure_call *c);
 const char *reboot_refusal(const struct state *s, json_t *arguments);
-bool window_restart_due(const struct procedure_view *v, struct state_procedure *ret); /* as procedure_due() */
+/* Whether the host is back, given how its agent and its server ran before. `status` may be NULL. */
+bool reboot_is_back(const struct member_status *status, uint64_t agent_us, uint64_t server_us);
+/* Whether the cluster can spare any member, or never could and the owner has accepted an outage (S77). */
+bool reboot_is_allowed(const struct procedure_view *v, bool accepts_outage);
+bool reboot_has_standby(const struct procedure_call *c); /* that a switchover could go to */
 void restore_next(struct procedure_call *c);
 const char *restore_refusal(const struct state *s, json_t *arguments);
 const char *restore_request_refusal(const struct state *s, const struct state_procedure *p,

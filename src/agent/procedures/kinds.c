@@ -16,7 +16,8 @@
 #define RUNS(machine) (1U << MACHINE_##machine)
 
 static const struct kind kinds[] = {
-    {PROCEDURE_ROLLING_RESTART, RUNS(restart), .next = rolling_restart_next, .refusal = rolling_restart_refusal},
+    {PROCEDURE_ROLLING_RESTART, RUNS(restart) | RUNS(window), .next = rolling_restart_next,
+     .refusal = rolling_restart_refusal, .give_up = rolling_restart_give_up},
     {PROCEDURE_SINGLE_RESTART, RUNS(restart), .next = single_restart_next},
     {PROCEDURE_SESSION_SWITCHOVER, RUNS(restart), .next = session_switchover_next},
     {PROCEDURE_SITE_SWITCHOVER, RUNS(site), .next = site_switchover_next, .refusal = site_switchover_refusal},

@@ -22,6 +22,13 @@ const struct state_procedure *reboot_turn(const struct state_procedures *all)
     return p != NULL && p->state <= PROCEDURE_PARKED ? p : NULL;
 }
 
+const struct state_procedure *any_reboot_turn(const struct state_procedures *all)
+{
+    const struct state_procedure *running = state_running_procedure(all);
+
+    return running != NULL && procedure_at(running) == WINDOW_REBOOT ? running : reboot_turn(all);
+}
+
 const char *reboot_refusal(const struct state *s, json_t *arguments)
 {
     if (!json_struct_fit(reboot_arguments_keys(), 1, arguments) ||
@@ -32,12 +39,16 @@ const char *reboot_refusal(const struct state *s, json_t *arguments)
 
 /* A host is back once both its agent and its PostgreSQL, if it has one, are new processes. Either alone may restart
  * before the host goes down. */
+bool reboot_is_back(const struct member_status *s, uint64_t agent_us, uint64_t server_us)
+{
+    return s != NULL && s->agent_started_us != agent_us && (server_us == 0 || s->postmaster_start_us != server_us);
+}
+
 static bool is_back(const struct state_procedure *p, const struct member_status *s)
 {
     json_auto_t *data = json_from_text(p->data);
-    uint64_t agent_us = reboot_data_of(data).agent_started_us, server_us = common_data_of(data).started;
 
-    return s != NULL && s->agent_started_us != agent_us && (server_us == 0 || s->postmaster_start_us != server_us);
+    return reboot_is_back(s, reboot_data_of(data).agent_started_us, common_data_of(data).started);
 }
 
 /* Ends the turn of a host that is back or was removed. Any change of a record makes the jobs of the running procedure
@@ -59,13 +70,22 @@ bool reboot_over(const struct procedure_view *v, struct state_procedure *ret)
     return true;
 }
 
-/* A host may reboot only while the cluster can spare any member, unless the operator has accepted an outage (S77).
- * Returns true, or waits. */
+bool reboot_is_allowed(const struct procedure_view *v, bool accepts_outage)
+{
+    return v->stop == STOP_SAFE || (v->stop == STOP_NEVER_SAFE && accepts_outage);
+}
+
+bool reboot_has_standby(const struct procedure_call *c)
+{
+    return ANY_OF(c->view->members, c->view->members_nr, m, !m->leader && m->may_lead && !m->standby_site);
+}
+
+/* Returns true, or waits. */
 static bool may_go(struct procedure_call *c)
 {
     const struct member_status *s = c->turn.status;
 
-    if (c->view->stop != STOP_SAFE && !(c->view->stop == STOP_NEVER_SAFE && c->given.reboot.force))
+    if (!reboot_is_allowed(c->view, c->given.reboot.force))
         return procedure_wait(c, NULL, "it cannot spare a member now; see `pgquorum health may-stop`");
     if (s == NULL || s->procedure_version != c->view->version)
         return procedure_wait(c, &c->turn, "it has not seen its turn");
@@ -75,12 +95,9 @@ static bool may_go(struct procedure_call *c)
 static void prepare(struct procedure_call *c)
 {
     const struct procedure_member *m = &c->turn;
-    bool standby = false, failed = m->leader && m->status != NULL && m->status->procedure_error[0] != '\0';
+    bool standby = reboot_has_standby(c);
+    bool failed = m->leader && m->status != NULL && m->status->procedure_error[0] != '\0';
 
-    EACH_MEMBER(c, other)
-    {
-        standby = standby || (!other->leader && other->may_lead && !other->standby_site);
-    }
     if (!(failed && standby) && !may_go(c))
         return;
     if (m->leader && standby) {

@@ -2,6 +2,7 @@
  *
  *   "" (choose a member) ──► restart ───────────────► ""
  *                        ├─► switchover ──► rejoin ──► ""
+ *                        ├─► reboot ────────────────► ""   (window_reboots.c)
  *                        └─► agent ─────────────────► ""   (agent_restarts.c)
  *
  * A standby may not run with certain limits below the primary's. If one is lowered, a promoted standby would keep the
@@ -28,7 +29,6 @@
 #include <assert.h>
 
 enum { CANDIDATE_MS = 60000 }; /* for a standby to become eligible; then the switchover fails with its own message */
-enum { UNLOGGED_MS = 10000 };  /* for the primary to report whether it has unlogged tables; 0.9.0 never does */
 enum { RELIEF_MS = 120000 };   /* for another standby to catch up; then the last synchronous one restarts anyway */
 
 #define FAILED_RESTART "Failed: restart for member %s, status code=503, (restart failed: %s" TEXT_CONCEALED ")"
@@ -145,8 +145,7 @@ static bool begin(struct procedure_call *c, const struct procedure_member *leade
 
         candidate |= (m != leader && m->may_lead && !m->standby_site && !m->set_aside && !worse && !left_out);
     }
-    if (due(c, leader) && !in_place && !candidate && !c->restart_alone &&
-        !same_text(c->record->author, AUTHOR_WINDOW)) {
+    if (due(c, leader) && !in_place && !candidate && !c->restart_alone && !window_owns(c->record)) {
         procedure_say(c, "Failed: no standby can take over from %s; restart it without --rolling", leader->name);
         return procedure_end(c, PROCEDURE_FAILED, leader->name);
     }
@@ -164,7 +163,7 @@ static bool begin(struct procedure_call *c, const struct procedure_member *leade
 
 bool restart_keeps_unlogged(const struct state_procedure *p)
 {
-    return p != NULL && (same_text(p->kind, PROCEDURE_BACKUP_SETUP) || same_text(p->author, AUTHOR_WINDOW));
+    return window_owns(p) || (p != NULL && same_text(p->kind, PROCEDURE_BACKUP_SETUP));
 }
 
 /* Chooses a restart in place if a switchover could empty unlogged tables (S337). Returns true, or waits. */
@@ -183,29 +182,39 @@ static bool protect_unlogged(struct procedure_call *c, const struct procedure_me
     return true;
 }
 
+/* Likewise if it would lose a slot. */
+static bool protect_slots(struct procedure_call *c, const struct procedure_member *leader)
+{
+    if (c->restart.in_place || !window_would_lose_slots(c, leader))
+        return true;
+    if (c->waited_ms < WINDOW_SLOTS_MS)
+        return procedure_wait(c, leader, "a switchover would lose a replication slot");
+    procedure_say(c, "A switchover would lose a replication slot, so the primary is restarted in place");
+    c->restart.in_place = true;
+    return true;
+}
+
 static void give_turn(struct procedure_call *c, const struct procedure_member *m)
 {
-    bool in_place, switchover;
-    const char *restart = m->leader ? "restarting the leader" : "restarting standby";
+    bool in_place;
 
     if (m->leader && !json_has_text(c->restart.leader, m->name)) {
         procedure_say(c, "Failed: member %s has become the leader", m->name);
         procedure_end(c, PROCEDURE_FAILED, m->name);
         return;
     }
-    if (m->leader && !protect_unlogged(c, m))
+    if (m->leader && !(protect_unlogged(c, m) && protect_slots(c, m)))
         return;
     in_place = c->restart.in_place;
-    switchover = m->leader && !in_place;
     if (!m->leader && !in_place && lowers_limit(m->status, false) && m->status->replayed_lsn < c->restart.lsn) {
         procedure_wait(c, m, "it has not replayed the primary's restart");
         return;
     }
-    c->restart.steps++;
-    procedure_say(c, "Step %d: %s %s", (int)c->restart.steps, switchover ? "switching over from" : restart, m->name);
-    c->restart.leads = m->leader;
-    procedure_note_server(c, m->status);
-    procedure_go(c, switchover ? RESTART_SWITCHOVER : RESTART_MEMBER, m->name);
+    window_note_cause(c, m->status, "");
+    if (m->leader && !in_place)
+        restart_begin_step(c, RESTART_SWITCHOVER, "switching over from", m);
+    else
+        restart_begin_step(c, RESTART_MEMBER, m->leader ? "restarting the leader" : "restarting standby", m);
 }
 
 /* A restart may not have helped: a setting can depend on the role, or on a member that was left out. */
@@ -238,9 +247,9 @@ static void finish(struct procedure_call *c)
 
 static void choose(struct procedure_call *c)
 {
-    const struct procedure_member *leader = serving_leader(c), *next = NULL;
-    bool in_window = same_text(c->record->author, AUTHOR_WINDOW);
-    const struct procedure_member *agent = in_window ? agent_restart_next(c->view, c->restart.agents) : NULL;
+    const struct procedure_member *leader = serving_leader(c), *next = NULL, *host;
+    const struct procedure_member *agent =
+        window_owns(c->record) ? agent_restart_next(c->view, c->restart.agents) : NULL;
 
     if (!cluster_ready(c))
         return;
@@ -249,14 +258,21 @@ static void choose(struct procedure_call *c)
         if ((next == NULL || next == leader) && due(c, m))
             next = m;
     }
-    if (c->restart.leader == NULL)
+    host = window_next_host(c, next);
+    if (c->restart.leader == NULL) {
         begin(c, leader);
-    else if (next != NULL)
-        give_turn(c, next);
-    else if (agent != NULL)
-        agent_restart_give_turn(c, agent);
-    else
+    } else if (host == NULL && next == NULL && agent == NULL) {
         finish(c);
+    } else if (window_has_closed(c)) {
+        procedure_say(c, "Canceled: the maintenance window has closed");
+        procedure_end(c, PROCEDURE_CANCELED, "");
+    } else if (host != NULL) {
+        window_give_turn(c, host);
+    } else if (next != NULL) {
+        give_turn(c, next);
+    } else {
+        agent_restart_give_turn(c, agent);
+    }
 }
 
 /* ---- a member's turn ---- */
@@ -327,7 +343,7 @@ static void ask(struct procedure_call *c, enum procedure_task task)
     const struct procedure_member *relief = task == TASK_RESTART ? awaited_relief(c) : NULL;
     bool early = task == TASK_SWITCHOVER && !c->view->successor && c->waited_ms < CANDIDATE_MS;
 
-    if (procedure_stopping(c) || c->turn.leader != c->restart.leads) {
+    if (procedure_stopping(c) || window_has_closed(c) || c->turn.leader != c->restart.leads) {
         procedure_go(c, FIRST_STEP, "");
         return;
     }
@@ -368,6 +384,7 @@ static void await_restart(struct procedure_call *c)
             begin_pass(c, &c->turn);
         }
         json_array_append_new(c->restart.done, json_string(c->turn.name));
+        window_note_patched(c, "restarted PostgreSQL");
         procedure_say(c, "Success: restart on member %s", c->turn.name);
         procedure_go(c, FIRST_STEP, "");
     }
@@ -381,6 +398,7 @@ static void await_switchover(struct procedure_call *c)
         procedure_wait(c, &c->turn, "no member has taken over from it");
     } else if (!c->turn.leader) {
         procedure_say(c, "Successfully switched over to \"%s\"", leader->name);
+        c->window.switched = window_owns(c->record);
         procedure_go(c, RESTART_REJOIN, c->turn.name);
     } else if (leader->status->procedure_error[0] != '\0') {
         procedure_say(c, "Failed: Switchover failed: " TEXT_CONCEALED);
@@ -398,11 +416,9 @@ static void await_rejoin(struct procedure_call *c)
         return;
     if (!procedure_restarted(c, c->turn.status) || c->turn.leader) {
         procedure_go(c, FIRST_STEP, ""); /* the former leader of a standby cluster keeps running */
-    } else if (c->turn.status->config_fallback[0] != '\0') {
-        procedure_say(c, "Failed: member %s runs with the last working configuration: " TEXT_CONCEALED, c->turn.name);
-        procedure_end(c, PROCEDURE_FAILED, c->turn.name);
-    } else {
+    } else if (!restart_fell_back(c)) {
         json_array_append_new(c->restart.done, json_string(c->turn.name));
+        window_note_patched(c, "restarted PostgreSQL in a switchover");
         procedure_say(c, "Success: member %s is back as a standby", c->turn.name);
         procedure_go(c, FIRST_STEP, "");
     }
@@ -411,21 +427,29 @@ static void await_rejoin(struct procedure_call *c)
 void rolling_restart_next(struct procedure_call *c)
 {
     static procedure_handler *const steps[UNKNOWN_STEP] = {
-        [RESTART_MEMBER] = await_restart,
-        [RESTART_SWITCHOVER] = await_switchover,
-        [RESTART_REJOIN] = await_rejoin,
-        [RESTART_AGENT] = agent_restart_await,
+        [RESTART_MEMBER] = await_restart,      [RESTART_SWITCHOVER] = await_switchover, [RESTART_REJOIN] = await_rejoin,
+        [RESTART_AGENT] = agent_restart_await, [WINDOW_REBOOT] = window_await_reboot,
     };
     bool canceled = false;
 
+    window_prepare(c);
     /* A member that is down keeps its turn for a while, so that no other procedure stops a second one. */
     if (c->at == FIRST_STEP || c->waited_ms > FAILING_MS)
         canceled = procedure_canceled(c);
     if (!canceled && !procedure_dispatch(c, steps))
         choose(c);
+    if (c->step->record.state != PROCEDURE_RUNNING)
+        window_wind_up(c);
+    INVARIANT(c, c->step->task == TASK_NONE || !window_has_closed(c));
     INVARIANT(c, c->step->task != TASK_RESTART || !c->turn.leader || c->restart.in_place);
     INVARIANT(c, c->step->task != TASK_RESTART_AGENT || c->view->stop != STOP_NOT_NOW);
     INVARIANT(c, c->step->task != TASK_SWITCHOVER || c->turn.leader);
     INVARIANT(c, c->step->task != TASK_SWITCHOVER || !restart_keeps_unlogged(c->record) ||
                      c->turn.status->unlogged != UNLOGGED_SOME);
+}
+
+void rolling_restart_give_up(struct procedure_call *c, const char *member)
+{
+    window_wind_up(c);
+    procedure_end(c, PROCEDURE_FAILED, member);
 }

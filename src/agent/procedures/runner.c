@@ -45,7 +45,7 @@ void agent_procedure_status(struct agent *a, struct member_status *s)
     const struct port_postgres *port = &a->cfg.postgres;
     const struct ha_view *v = &a->view;
     bool leaving = a->requests.restart_asked || v->asked.stop || a->pending[PROPOSAL_SWITCHOVER].out ||
-                   (v->lock.ours && v->cluster.request_due);
+                   (v->lock.ours && v->cluster.request_due) || a->shown.host.state == HOST_REBOOTING;
     bool starting = s->state == PG_STARTING || s->state == PG_START_FAILED;
 
     s->procedure_version = p != NULL && !leaving ? agent_state(a)->procedures.version : 0;
@@ -77,11 +77,30 @@ static const char *site_successor(const struct ha_view *v, const struct agent_me
     return name;
 }
 
+static bool window_is_open(const struct agent *a)
+{
+    return window_opened_us(&a->dynconf, a->view.wall_us) != 0;
+}
+
+/* The previous release could not carry a reboot's step on, so hosts reboot only when all have this one's commands. */
+static enum window_reboots allowed_reboots(const struct agent *a)
+{
+    char why_not[REASON_LEN];
+
+    if (a->dynconf.window_reboots == REBOOTS_OFF || !dcs_supports(a->cfg.dcs, COMMAND_SITE_ALONE, why_not))
+        return REBOOTS_OFF;
+    return a->dynconf.window_reboots;
+}
+
+bool agent_host_status_wanted(const struct agent *a)
+{
+    return a->dynconf.window_reboots != REBOOTS_OFF && (window_is_open(a) || window_owns(agent_procedure(a)));
+}
+
 static enum stop_verdict judge_stop(struct agent *a)
 {
     const struct state_procedure *p = agent_procedure(a);
-    bool in_window =
-        p != NULL ? strcmp(p->author, AUTHOR_WINDOW) == 0 : window_opened_us(&a->dynconf, a->view.wall_us) != 0;
+    bool in_window = p != NULL ? window_owns(p) : window_is_open(a);
     bool needed = reboot_turn(&agent_state(a)->procedures) != NULL || in_window;
     struct forecast *f = needed ? forecast_new(a) : NULL;
     enum stop_verdict verdict = f != NULL ? forecast_stop(f, (char[EXPLAIN_LEN]){0}) : STOP_NOT_NOW;
@@ -119,6 +138,8 @@ static void gather(struct agent *a, struct agent_member members[MEMBERS_MAX], st
                                    .site_successor = site_successor(&a->view, members, n),
                                    .votes_moving = dcs_votes_moving(a->cfg.dcs),
                                    .stop = judge_stop(a),
+                                   .reboots = allowed_reboots(a),
+                                   .successor_lacks_slots = found && successor.slots_missing,
                                    .pause = a->dynconf.pause,
                                    .request_due = a->view.cluster.request_due,
                                    .successor = found && successor.unfit <= holder.unfit};
@@ -288,6 +309,11 @@ bool agent_begin_own_restart(struct agent *a)
         return false;
     a->procedure.restarted_version = version;
     return true;
+}
+
+bool agent_has_turn_to_reboot(const struct agent *a)
+{
+    return has_task(a, TASK_REBOOT) && a->procedure.clock.version == agent_state(a)->procedures.version;
 }
 
 void agent_own_restart_failed(struct agent *a, const char *why)

@@ -85,6 +85,19 @@ static bool losses_accepted(const struct cli *cli, const struct cluster *c)
     return agreed;
 }
 
+/* The turn is either a procedure of its own, or a step of the maintenance window's. */
+static int cancel_turn(const struct cli *cli, struct cluster *c, struct api_procedure *turn)
+{
+    if (procedure_is_open(turn))
+        return procedure_steer(cli, c, turn, PROCEDURE_CANCEL);
+    if (procedure_refresh(cli, c, PROCEDURE_ROLLING_RESTART, turn) != 0)
+        return 1;
+    if (procedure_is_open(turn) && same_text(turn->step, step_name(WINDOW_REBOOT)))
+        return procedure_steer(cli, c, turn, PROCEDURE_CANCEL);
+    cli_say(cli, "No host has the turn to reboot");
+    return 0;
+}
+
 int reboot_verb(struct cli *cli)
 {
     const struct program reboot = {.argv = (const char *[]){"systemctl", "reboot", NULL}};
@@ -92,7 +105,6 @@ int reboot_verb(struct cli *cli)
     document_auto struct api_procedure turn = {0};
     cluster_auto c = {0};
     char base[URL_LEN];
-    bool open;
     int rv = agent_process_find(cli, &timeout_ms, base, &(pid_t){0});
 
     if (rv == 0)
@@ -102,12 +114,9 @@ int reboot_verb(struct cli *cli)
     memcpy(c.base, base, sizeof(base)); /* the other hosts may reboot meanwhile */
     if (procedure_refresh(cli, &c, PROCEDURE_REBOOT, &turn) != 0)
         return 1;
-    open = procedure_is_open(&turn);
-    if (cli_flag(cli, "cancel") && !open)
-        cli_say(cli, "No host has the turn to reboot");
     if (cli_flag(cli, "cancel"))
-        return open ? procedure_steer(cli, &c, &turn, PROCEDURE_CANCEL) : 0;
-    if (open && same_text(turn.member, cli->config->name))
+        return cancel_turn(cli, &c, &turn);
+    if (procedure_is_open(&turn) && same_text(turn.member, cli->config->name))
         return cli_error(cli, "this host has the turn already; if it is not rebooting, run `pgquorum reboot --cancel`");
     if (!losses_accepted(cli, &c))
         return cli_error(cli, "this host was not rebooted; --force gives up the rows of unlogged tables");

@@ -449,14 +449,21 @@ static void show_backups(struct info *in)
 
 static void show_window(struct info *in)
 {
+    static const struct {
+        const char *name, *text;
+    } reboots[] = {
+        [REBOOTS_OFF] = {"off", "hosts do not reboot by themselves"},
+        [REBOOTS_ON] = {"on", "hosts reboot then if an update needs that"},
+        [REBOOTS_WITH_OUTAGE] = {"with_outage", "hosts reboot then if an update needs that, even if writes stop"}};
     const char *window = member_text(in->config, "maintenance_window");
 
     in->label = "Maintenance";
     json_add_text(in->cli->result, "maintenance_window", window);
+    json_add_text(in->cli->result, "maintenance_reboot", reboots[in->settings.window_reboots].name);
     if (window[0] == '\0')
         say(in, "no window; see maintenance_window in the manual");
     else
-        say(in, "%s UTC", window);
+        say(in, "%s UTC; %s", window, reboots[in->settings.window_reboots].text);
 }
 
 /* A channel's secret has a text for display, without its credentials. */

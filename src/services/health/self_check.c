@@ -32,7 +32,8 @@ struct inspection {
     bool lacks_library, lacks_locale;
 };
 
-/* A search for replaced libraries. It is much cheaper than an inspection, and a witness needs it too. */
+/* A search for replaced libraries, and for REBOOT_DROP_IN. It is much cheaper than an inspection, and a witness needs
+ * it too. */
 struct library_scan {
     struct job job;
     struct self_check *check;
@@ -40,6 +41,7 @@ struct library_scan {
     uint64_t started_ms;
     int postmaster; /* 0 none */
     char of_postmaster[NAME_LEN], of_agent[NAME_LEN];
+    bool reboots_after_apt;
 };
 
 /* ---- in the thread pool ---- */
@@ -52,6 +54,7 @@ static void scan_libraries(struct job *job)
     procfs_replaced_library(getpid(), scan->of_agent, NAME_LEN);
     utf8_sanitize(scan->of_postmaster, strlen(scan->of_postmaster));
     utf8_sanitize(scan->of_agent, strlen(scan->of_agent));
+    scan->reboots_after_apt = access(REBOOT_DROP_IN, F_OK) == 0;
 }
 
 /* A program of another major version is not an update of this server. */
@@ -100,6 +103,7 @@ static void libraries_scanned(struct job *job)
     scan->check->postmaster = scan->postmaster;
     memcpy(scan->check->replaced_library, scan->of_postmaster, NAME_LEN);
     memcpy(scan->local->replaced_library, scan->of_agent, NAME_LEN);
+    scan->local->reboots_after_apt = scan->reboots_after_apt;
     job_free(job);
 }
 

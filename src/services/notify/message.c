@@ -127,6 +127,8 @@ static void describe(const json_t *event, bool whole, struct buf *out)
         buf_printf(out, ": it is over for %s, but not for all", member_text(event, "subject"));
     if (json_given(event, "what") != NULL && (whole || !about_finding))
         buf_printf(out, ": %s", member_text(event, "what"));
+    if (json_given(event, "details") != NULL && whole)
+        buf_printf(out, ". %s", member_text(event, "details"));
 }
 
 static void advise(const json_t *event, enum channel_kind kind, struct buf *out)
@@ -155,10 +157,13 @@ static void set_line(json_t *event, const char *key, struct buf *text)
 static json_t *public_event(const json_t *event)
 {
     buf_auto what = {.max = MESSAGE_TEXT_MAX}, advice = {.max = MESSAGE_TEXT_MAX};
+    buf_auto details = {.max = MESSAGE_TEXT_MAX};
     json_t *copy = json_deep_copy(event);
 
     conceal_text(member_text(event, "what"), FOR_ANYBODY, &what);
     set_line(copy, "what", &what);
+    buf_printf(&details, "%s", member_text(event, "details"));
+    set_line(copy, "details", &details);
     buf_printf(&advice, "%s", member_text(event, "advice"));
     set_line(copy, "advice", &advice);
     return copy;
@@ -217,6 +222,7 @@ json_t *message_new(struct channel *c, const char *scope, const char *node, uint
         json_string_set(json_object_get(json_array_get(events, 0), "what"), "");
         json_string_set(json_object_get(json_array_get(events, 0), "advice"), "");
         json_object_del(json_array_get(events, 0), "subject");
+        json_object_del(json_array_get(events, 0), "details");
     }
     return json_pack("{s:s, s:s, s:s, s:s, s:o, s:O}", "text", buf_cstr(&text), "subject", buf_cstr(&subject),
                      "cluster", scope, "node", node, "time", json_time(wall_us, 'T'), "events", events);

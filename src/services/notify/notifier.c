@@ -5,6 +5,7 @@
 #include "pgquorum/agent/findings/alarms.h"
 #include "pgquorum/agent/findings/findings.h"
 #include "pgquorum/agent/findings/notify.h"
+#include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
 #include "pgquorum/base/log.h"
@@ -207,6 +208,8 @@ void notifier_run(struct notifier *n, const struct judge_input *in, const struct
                                   .alarms = &n->alarms,
                                   .judgement = j,
                                   .changes = in->local->changes,
+                                  .window = window_newest(&in->state->procedures),
+                                  .wall_us = f->view.wall_us,
                                   .reports = reports};
 
     n->test_ended = false;

@@ -1,6 +1,7 @@
 """`pgquorum reboot`: on hosts with systemd, and with a stand-in for systemctl on all others."""
 
 import subprocess
+import time
 from pathlib import Path
 
 from lab.backends.systemd import ENVIRONMENT, boot
@@ -30,6 +31,27 @@ def switch_on(host):
     """A reboot ends a host's namespaces."""
     host.wait_off()
     boot([host])
+
+
+def update_kernel(hosts):
+    """Leaves the files with which an update asks for a reboot."""
+    for host in hosts:
+        host.run("touch /run/reboot-required; printf 'linux-image\\ndbus\\nlinux-image\\n' >/run/reboot-required.pkgs")
+
+
+def set_window(host, in_hours=0):
+    start, end = (time.strftime("%H:%M", time.gmtime(time.time() + (in_hours + shift) * 3600)) for shift in (-1, 1))
+    host.run(f"pgquorum edit-config -s maintenance_window={start}-{end} --force")
+
+
+def follow_reboots(hosts, count):
+    """Switches each host on again when it has rebooted by itself. Returns them in that order."""
+    order = []
+    while len(order) < count:
+        (host,) = wait_for(lambda: [host for host in hosts if is_off(host)], "the next reboot", 180)
+        switch_on(host)
+        order.append(host)
+    return order
 
 
 def reboot_all_at_once(hosts, meanwhile=lambda host: None):

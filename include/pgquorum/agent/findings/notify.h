@@ -1,10 +1,11 @@
 /* Which node sends which message, and when (docs/reference/notifications.md). Pure; services/notify/notifier.c
  * delivers.
  *
- * For each channel the nodes share a record of the alarms and the last failover that its receiver knows of. Each
- * publishes its copy in its status, and adopts a newer one. A message is the difference between that record and the
- * present, so any node can take over without a queue. The sender is the first node, the Raft leader before the
- * others, that can judge the cluster and whose deliveries do not fail. A node that cannot judge it says only that.
+ * For each channel the nodes share a record of the alarms, the last failover and the last maintenance that its receiver
+ * knows of. Each publishes its copy in its status, and adopts a newer one. A message is the difference between that
+ * record and the present, so any node can take over without a queue. The sender is the first node, the Raft leader
+ * before the others, that can judge the cluster and whose deliveries do not fail. A node that cannot judge it says only
+ * that.
  *
  * The record's first part knows an alarm by its code and member. The second part has the subjects.
  *
@@ -40,8 +41,10 @@ struct notify_view {
     bool raft_leader, removed;
     const struct alarms *alarms;
     const struct judgement *judgement;
-    const json_t *changes; /* of the primary, as in local_status */
-    json_t *reports;       /* the name of each other member that is present -> its member_status.notify */
+    const json_t *changes;                /* of the primary, as in local_status */
+    const struct state_procedure *window; /* window_newest() */
+    uint64_t wall_us;
+    json_t *reports; /* the name of each other member that is present -> its member_status.notify */
 };
 
 /* The state of one receiver. */
@@ -49,16 +52,18 @@ struct channel {
     enum channel_kind kind;
     unsigned receiver;      /* its index among those of this kind */
     char id[SECRET_ID_LEN]; /* "" off */
-    /* The shared record: "CODE MEMBER" -> level, the newest failover, and how often it has changed. */
+    /* The shared record: "CODE MEMBER" -> level, the newest failover, the newest procedure of the maintenance window,
+     * and how often it has changed. */
     json_t *told;
-    uint64_t told_epoch, version;
+    uint64_t told_epoch, told_window, version;
     /* Its second part: "CODE MEMBER" -> subject -> level. The subject "" has the level in `told` that these explain. */
     json_t *subjects;
     uint64_t subjects_version;
     json_t *told_alone;    /* like `told`, for this node's own loss of contact; not shared */
     json_t *owed;          /* each alarm's "began", also after its end, until this or another node delivers */
     uint64_t start_epoch;  /* of the newest change of primary when the channel was opened */
-    uint64_t untold_ms;    /* since when this node knows of a failover that the record lacks; 0 none */
+    uint64_t start_us;     /* when it was first advanced */
+    uint64_t untold_ms;    /* since when this node knows of a failover or maintenance that the record lacks; 0 none */
     char node[NAME_LEN];   /* this node's name */
     uint64_t gather_ms;    /* since when events wait for a message; 0 none do */
     json_t *attempts;      /* for each waiting event, how its deliveries have ended */
@@ -80,9 +85,9 @@ struct channel {
 /* Closes the channel, and opens it for this secret unless `id` is "". */
 void channel_reset(struct channel *c, enum channel_kind kind, unsigned receiver, const char *id, const json_t *changes);
 /* Call after each alarms_advance(). True: deliver c->sending, and then call channel_done(). An event has "event"
- * ("began", "ended", "partly_ended", "failover" or "test") and the fields of finding_json(). A heartbeat has none. The
- * caller removes the last events from c->sending if they do not fit into one message, and gets them again with the
- * next. */
+ * ("began", "ended", "partly_ended", "failover", "maintenance" or "test") and the fields of finding_json(). A heartbeat
+ * has none. The caller removes the last events from c->sending if they do not fit into one message, and gets them again
+ * with the next. */
 bool channel_advance(struct channel *c, const struct notify_view *v);
 /* Makes c->sending the message of c->test. Only a channel that is not advanced needs this. */
 void channel_begin_test(struct channel *c);

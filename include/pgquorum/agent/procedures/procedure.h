@@ -25,6 +25,8 @@
 #define PROCEDURE_CANCEL "cancel" /* state_procedure.request */
 #define AUTHOR_WINDOW "maintenance_window"
 
+enum { REBOOT_MS = 600000 }; /* for a host to come back */
+
 struct procedure_member {
     const char *name;
     const struct member_status *status; /* NULL: it does not answer */
@@ -65,6 +67,8 @@ struct procedure_view {
     const char *site_successor;    /* the best standby that a switchover to a site may go to */
     bool votes_moving;             /* the Raft votes have not followed the leader yet (votes.h) */
     enum stop_verdict stop;        /* judged only during a turn to reboot, and in the maintenance window */
+    enum window_reboots reboots;
+    bool successor_lacks_slots; /* a switchover now would lose a declared slot */
 };
 
 /* How long one node has seen the record wait. Starts zeroed. */
@@ -73,7 +77,15 @@ struct procedure_clock {
     uint64_t restarting_ms, hopeful_ms; /* when the awaited member was last restarting; last not failing */
 };
 
-enum procedure_task { TASK_NONE, TASK_RESTART, TASK_SWITCHOVER, TASK_OWN_RESTART, TASK_RESTART_AGENT, TASK_RECREATE };
+enum procedure_task {
+    TASK_NONE,
+    TASK_RESTART,
+    TASK_SWITCHOVER,
+    TASK_OWN_RESTART,
+    TASK_RESTART_AGENT,
+    TASK_RECREATE,
+    TASK_REBOOT,
+};
 
 struct job_request {             /* see jobs.h */
     uint64_t procedure, version; /* version 0: none */
@@ -142,6 +154,8 @@ bool procedure_suspension_due(const struct procedure_view *v, struct schedule_cl
 bool procedure_due(const struct procedure_view *v, struct schedule_clock *clock, struct state_procedure *ret);
 /* The turn to reboot that runs or is parked; NULL none. */
 const struct state_procedure *reboot_turn(const struct state_procedures *all);
+/* That, or the maintenance window's procedure while it reboots a host. */
+const struct state_procedure *any_reboot_turn(const struct state_procedures *all);
 /* Whether the parked turn is over. Then *ret is its last record, to be closed. */
 bool reboot_over(const struct procedure_view *v, struct state_procedure *ret);
 /* The site to which a procedure is moving the primary, and the member that the operator has named; "" none. */
@@ -154,6 +168,13 @@ bool upgrade_rebuilds_indexes(const struct state *s);
 bool upgrade_indexes_ahead_of(const struct state *s, uint32_t timeline, uint64_t lsn);
 /* When the maintenance window opened; 0 if it is closed. */
 uint64_t window_opened_us(const struct dynconf *d, uint64_t wall_us);
+/* Whether the maintenance window has started this procedure. NULL: false. */
+bool window_owns(const struct state_procedure *p);
+/* The newest procedure that it has started; NULL none. */
+const struct state_procedure *window_newest(const struct state_procedures *all);
+/* The notification of what this procedure of the window has done and left; NULL while it runs, or if there is nothing
+ * to tell. `changes` are those of the primary, as in local_status. */
+json_t *window_report(const struct state_procedure *p, const json_t *changes);
 /* Whether this procedure may restart the primary although nobody has agreed to empty unlogged tables. NULL: false. */
 bool restart_keeps_unlogged(const struct state_procedure *p);
 /* The version has changed, and pgBackRest's stanza-upgrade has not succeeded yet. */

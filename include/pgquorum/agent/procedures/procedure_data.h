@@ -54,6 +54,18 @@ JSON_STRUCT(restart_arguments, RESTART_ARGUMENTS)
     X(BOOL, leads) /* the member whose turn it is led when it began */
 JSON_STRUCT(restart_data, RESTART_DATA)
 
+/* Of a rolling restart in the maintenance window. A later one in the same window inherits the first three. */
+#define WINDOW_DATA(X) \
+    X(JSON, rebooted) /* the names of the members whose hosts have had their turns */ \
+    X(JSON, left) /* for each member whose host still needs a reboot, why */ \
+    X(FLAG, switched) /* the primary has been moved */ \
+    X(TEXT, cause) /* what the present turn puts into effect */ \
+    X(JSON, patched) /* a sentence for each turn that has succeeded */ \
+    X(JSON, pending) /* at the end: the names of the members whose PostgreSQL or agent still needs a restart */ \
+    X(U64, first_epoch) X(U64, last_epoch) /* of the leader lock, at the start and at the end */ \
+    X(U64, outage_ms) /* the longest turn of a primary that stayed in place */
+JSON_STRUCT(window_data, WINDOW_DATA)
+
 #define SITE_ARGUMENTS(X) X(TEXT, site) X(TEXT, candidate) /* "" any */
 JSON_STRUCT(site_arguments, SITE_ARGUMENTS)
 

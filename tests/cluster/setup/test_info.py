@@ -30,6 +30,9 @@ def test_a_new_host(make_cluster):
     assert shown["Replication"].startswith("none") and shown["Backups"].startswith("none")
     assert shown["Maintenance"].startswith("no window") and shown["Notified"].startswith("nobody")
     assert "Disaster" not in shown and "backups" not in info(cluster, node)
+    assert info(cluster, node)["maintenance_reboot"] == "off"
+    cluster.cli("edit-config", "--force", "-s", "maintenance_window=Sun 03:00-05:00", "-s", "maintenance_reboot=on")
+    assert "hosts reboot then" in sections(cluster, node)["Maintenance"]
 
 
 def test_a_cluster_in_use_and_in_trouble(make_cluster):

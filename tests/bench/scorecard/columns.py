@@ -40,6 +40,7 @@ COLUMNS = (
     Column("cut", "Cut", 0, summary=max),
     Column("pause", "Pause s", 2, 0.3, digits=1),
     Column("announced", "Announced s", None),
+    Column("lacked", "Lacked MB", None, digits=1),
     Column("excess", "Excess MB", EXCESS_MEGABYTES, summary=max, digits=1),
     Column("job_alone", "Job alone s", 2, 0.3, digits=1),
     Column("slowest_route", "Slowest route s", 4, 0.3, digits=1),

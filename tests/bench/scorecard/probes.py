@@ -68,10 +68,14 @@ def received_megabytes(hosts):
     return sum(received(host)["bytes"] for host in hosts) / 2**20
 
 
+def wal_position(standby):
+    return standby.value("select (greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0')::bigint"
+                         " where pg_is_in_recovery()")
+
+
 def surplus(standby):
     """All data that its host has received, less its WAL position. Only a difference of two has a meaning."""
-    position = standby.value("select (greatest(pg_last_wal_receive_lsn(), pg_last_wal_replay_lsn()) - '0/0')::bigint"
-                             " where pg_is_in_recovery()")
+    position = wal_position(standby)
     counters = received(standby)
     return counters["bytes"] - HEADER_BYTES * counters["packets"] - position
 
@@ -80,10 +84,11 @@ class Excess:
     """What the standbys receive from now on, beyond the WAL that they lack."""
 
     def __init__(self, standbys):
-        self.before = {}
+        self.before, self.positions = {}, {}
         for standby in standbys:
             with contextlib.suppress(psycopg2.Error, IndexError):  # it is down, or still the primary
                 self.before[standby] = surplus(standby), self._repairs(standby)
+                self.positions[standby.name] = wal_position(standby)
 
     @staticmethod
     def _repairs(standby):
@@ -95,6 +100,12 @@ class Excess:
         found = [max(0, surplus(standby) - before) for standby, (before, repairs) in self.before.items()
                  if standby.name in confirming and self._repairs(standby) == repairs]
         return min(found) / 2**20 if found else None
+
+    def lacked_megabytes(self, primary):
+        """What the best standby that confirms commits lacked of the WAL before the last promotion."""
+        promoted_at = max((row[1] for row in primary.rest("/history")[1]), default=0)
+        positions = [self.positions[name] for name, in primary.sql(CONFIRMING) if name in self.positions]
+        return max(0, promoted_at - max(positions)) / 2**20 if positions else None
 
 
 def missing_in_archive(cluster, begin, end):

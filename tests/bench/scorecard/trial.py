@@ -176,7 +176,8 @@ class Trial:
         except Timeout:
             self.result["person"].append(f"no commit for {WRITES_LIMIT} s")
             return False
-        self.result["excess"] = self.excess.megabytes(wait_for(self.primary, "the primary", PRIMARY_LIMIT))
+        primary = wait_for(self.primary, "the primary", PRIMARY_LIMIT)
+        self.result.update(excess=self.excess.megabytes(primary), lacked=self.excess.lacked_megabytes(primary))
         within(HANG_LIMIT, lambda: not self.application.not_served_since(resumed))
         self.result["hanging"] = self.application.not_served_since(resumed)
         return True

@@ -143,7 +143,8 @@ def test_a_single_host_asks_dnf_and_reboots_with_an_outage(deb):
         subscribe(host)
         host.path("/root/kernel.spec").write_text(
             "Name: kernel\nVersion: 1\nRelease: 1\nSummary: none\nLicense: none\n%description\n%files\n")
-        host.run("mv /usr/bin/apt-get /root; mkdir -p /etc/rpm; echo '%_dbpath /var/lib/rpm' >/etc/rpm/macros")  # as RHEL
+        # As on RHEL: there is no apt, and rpm's database is not in root's home directory.
+        host.run("mv /usr/bin/apt-get /root; mkdir -p /etc/rpm; echo '%_dbpath /var/lib/rpm' >/etc/rpm/macros")
         host.run("rpmbuild -bb kernel.spec; rpm --install rpmbuild/RPMS/*/kernel-*.rpm")
         host.run("pgquorum edit-config -s maintenance_reboot=with_outage --force")
         set_window(host)

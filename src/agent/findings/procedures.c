@@ -125,9 +125,11 @@ static void judge_upgrade(struct judgement *j, const struct judge_input *in)
 static void judge_left_hosts(struct judgement *j, const struct judge_input *in)
 {
     const struct state_procedure *p = window_newest(&in->state->procedures);
-    bool counts = p != NULL && in->forecast->view.dynconf->window_reboots != REBOOTS_OFF;
-    json_auto_t *data = counts ? json_from_text(p->data) : NULL;
+    json_auto_t *data = NULL;
 
+    if (p == NULL || in->forecast->view.dynconf->window_reboots == REBOOTS_OFF)
+        return;
+    data = json_from_text(p->data);
     EACH_MEMBER(in, m)
     {
         const char *why = member_text(window_data_of(data).left, m->shown.name);

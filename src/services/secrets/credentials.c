@@ -133,6 +133,7 @@ static bool round_ended(struct credentials_check *check, uint64_t now_ms)
 void credentials_check_begin(struct credentials_check *check)
 {
     check->due_ms = check->clock->now_ms(check->clock->ctx);
+    check->has_failed = false;
 }
 
 bool credentials_check_run(struct credentials_check *check, const struct dcs *dcs, struct local_status *status)
@@ -150,14 +151,19 @@ bool credentials_check_run(struct credentials_check *check, const struct dcs *dc
     check->running = false;
     if (check->due_ms != 0) /* changed again meanwhile */
         return false;
+    if (check->problem[0] != 0)
+        check->due_ms = now_ms + AGAIN_MS;
+    /* A member that reloads its own credentials closes all connections, so one failure proves nothing. */
+    if (check->problem[0] != 0 && !check->has_failed) {
+        check->has_failed = true;
+        return false;
+    }
     if (check->problem[0] == 0) {
         log_info(check->log, "every connected member accepts the reloaded Raft credentials");
     } else if (!was_failing) {
         log_error(check->log, "the reloaded Raft credentials do not work; established connections stay, but %s",
                   check->problem);
     }
-    if (check->problem[0] != 0)
-        check->due_ms = now_ms + AGAIN_MS;
     memcpy(status->peer_problem, check->problem, sizeof(status->peer_problem));
     return true;
 }

@@ -31,6 +31,7 @@ struct credentials_check {
     struct log *log;
     uint64_t due_ms; /* of the next round, 0 none */
     bool running;
+    bool has_failed;          /* a round with these credentials */
     char problem[REASON_LEN]; /* found in the running round */
     unsigned failed_nr;
     uint64_t failed_ids[MEMBERS_MAX]; /* tried again even if their established connection is lost meanwhile */

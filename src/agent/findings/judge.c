@@ -102,9 +102,13 @@ static void advise_single_host(struct judgement *j, const struct judge_input *in
          "after pg_upgrade, follow docs/upgrade/major.md#if-pg_upgrade-has-already-run. Otherwise check "
          "postgresql.data_dir and its mount; if its own data is lost, " NO_USABLE_DATA},
         {"data_unusable", "repair or mount it; if its data is lost, " NO_USABLE_DATA},
+        {"disk_failing", "replace the disk, and then restore the database: " NO_USABLE_DATA},
         {"primary_hung", "check its storage and its memory, and then restart it: pgquorum restart"},
         {"session_refused", "remove that cause. After the loss of shared memory, restart the member and set "
                             "RemoveIPC=no in logind.conf; if it has lost files, " NO_USABLE_DATA},
+        {"timeline_foreign",
+         "turn archiving off on the copy; restore with recovery_target_timeline set to the timeline "
+         "that `pgquorum list` shows"},
     };
     unsigned database_hosts = 0;
 

@@ -275,6 +275,17 @@ static void test_a_single_host_reboots_only_with_an_outage(void **state)
     sim_close(&sim);
 }
 
+static void test_a_single_host_with_unlogged_tables_is_left(void **state)
+{
+    (void)state;
+    start(4, 1, false, "with_outage");
+    first_primary->pg.has_unlogged = true;
+    set_window(0);
+    assert_has(run_to_end(PROCEDURE_SUCCEEDED), "would empty its unlogged tables");
+    assert_int_equal(all_reboots(), 0);
+    sim_close(&sim);
+}
+
 static void test_a_reboot_waits_for_an_installation(void **state)
 {
     (void)state;
@@ -346,6 +357,7 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_a_later_update_causes_no_second_switchover),
         cmocka_unit_test(test_a_primary_with_unlogged_tables_is_left),
         cmocka_unit_test(test_a_single_host_reboots_only_with_an_outage),
+        cmocka_unit_test(test_a_single_host_with_unlogged_tables_is_left),
         cmocka_unit_test(test_a_reboot_waits_for_an_installation),
         cmocka_unit_test(test_a_host_that_does_not_come_back_ends_the_sequence),
         cmocka_unit_test(test_no_host_reboots_beside_a_lost_witness),

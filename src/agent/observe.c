@@ -78,14 +78,12 @@ static void observe_lock(struct agent *a, struct ha_view *v)
 {
     struct agent_memory *m = &a->memory;
     bool is_free = v->lock.phase == LOCK_FREE;
-    unsigned members_nr = agent_state(a)->members_nr;
-    /* A new configuration, or the removal of an awaited member, may make several nodes eligible at once. The election's
-     * timing then starts again, so that they still ask for the lock in the order of their rank. */
-    bool other_rules = v->cluster.initialized && (m->lock_rules != a->settings.version || members_nr < m->members_nr);
+    /* A new configuration may make several nodes eligible at once. The election's timing then starts again, so that
+     * they still ask for the lock in the order of their rank. */
+    bool other_rules = v->cluster.initialized && m->lock_rules != a->settings.version;
     bool still_free = is_free && m->free_since_ms != 0 && m->lock_epoch == v->lock.epoch;
     bool resumed = m->lock_paused && !v->dynconf->pause;
 
-    m->members_nr = members_nr;
     if (still_free && !other_rules)
         return;
     if (resumed)

@@ -31,7 +31,6 @@ struct agent_memory {
     uint64_t ready_ms, no_quorum_ms, busy_ms;
 
     uint64_t lock_epoch, lock_rules; /* as last seen; the rules are the version of the dynamic configuration */
-    unsigned members_nr;             /* likewise */
     uint64_t leaderless_ms, free_since_ms, resumed_ms;
     bool lock_paused;                    /* as last seen */
     uint64_t fresh_at_free[MEMBERS_MAX]; /* node IDs */

@@ -427,8 +427,7 @@ static void cluster_take(const struct cli *cli, struct search *s, size_t best, c
     } else {
         snprintf(ret->base, sizeof(ret->base), "%s", s->nodes[best].base);
         ret->quorum = document_quorum(&s->documents[best]);
-        ret->api = s->documents[best];
-        s->documents[best] = (struct api_cluster){0};
+        ret->api = api_cluster_take(json_loads(buf_cstr(&s->calls[2 * best].answer), 0, NULL)); /* it may have been asked again */
         if (has_state(s, best))
             ret->state = json_loads(buf_cstr(&s->calls[2 * best + 1].answer), 0, NULL);
     }

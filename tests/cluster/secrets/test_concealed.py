@@ -63,6 +63,8 @@ def test_markers_in_every_file(make_cluster, login):
 
     change(node, parameters={"timezone": "Marker/Zone"})
     expect_concealed(node, "Marker/Zone", login)
+    url = node.rest("/cluster")[1]["members"][0]["api_url"].removesuffix("/patroni")
+    assert "Marker/Zone" in cluster.cli("-d", url, "list", node=node).stdout
     assert node.rest("/config-status")[1]["refused"]["timezone"].endswith('"TimeZone": [hidden]')
     change(node, pg_hba=[*hba, "host all all all markermethod"])
     expect_concealed(node, "markermethod", login)

@@ -106,15 +106,17 @@ static void observe_lock(struct agent *a, struct ha_view *v)
         a->cfg.postgres.refresh(a->cfg.postgres.ctx);
 }
 
-/* Notes when the last final WAL position arrived: one that a member has read after it saw the lock free. */
-static void observe_answers(struct agent_memory *m, struct ha_view *v)
+/* Notes when the last final WAL position arrived: one that a member has read after it saw the lock free. The end of
+ * this node's own obstacle counts as such an answer. If it was the wait for a member, which may end in many ways, that
+ * of a rival with more WAL ends in the same moment, and the rival must still go first (S12). */
+static void observe_answers(struct agent_memory *m, struct ha_view *v, bool had_obstacle)
 {
     unsigned answers_nr = pg_position_ms(v->pg) >= m->free_since_ms;
 
     for (unsigned i = 0; i < v->peers_nr; i++)
         answers_nr += v->peers[i].final;
-    if (m->free_since_ms != 0 && answers_nr > m->answers_nr) {
-        m->answers_nr = answers_nr;
+    if (m->free_since_ms != 0 && (answers_nr > m->answers_nr || had_obstacle)) {
+        m->answers_nr = MAX(answers_nr, m->answers_nr);
         m->answered_ms = v->now_ms;
     }
     v->lock.answered_ms = m->answered_ms;
@@ -206,7 +208,7 @@ void agent_observe(struct agent *a, struct ha_view *v)
     v->lock.leaderless_ms = m->leaderless_ms;
     v->lock.free_since_ms = m->free_since_ms;
     v->lock.resumed_ms = m->resumed_ms;
-    observe_answers(m, v);
+    observe_answers(m, v, a->plan.code == REASON_not_eligible);
     observe_holder_lsn(a, v);
     observe_commit_wait(m, v);
     wal_speed_advance(&m->speed, v);

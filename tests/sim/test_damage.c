@@ -363,10 +363,9 @@ static void test_dead_host_is_not_awaited_for_ever(void **state)
     each_layout(host_stays_dead);
 }
 
-/* The removal ends the wait of both standbys in the same moment, and the one with less WAL must still go second. */
-static void test_awaited_host_is_removed(void **state)
+/* The wait of both standbys ends in the same moment, and the one with less WAL must still go second. */
+static void end_the_wait(void (*event)(struct sim_node *primary))
 {
-    (void)state;
     for (unsigned behind = 1; behind <= 2; behind++) {
         struct sim_node *primary = start(&asynchronous, 1);
         const struct sim_node *ahead = &sim.nodes[(primary->index + 3 - behind) % 3];
@@ -376,9 +375,56 @@ static void test_awaited_host_is_removed(void **state)
         power_off_all();
         boot_all_but(primary);
         expect_no_primary(BOOT_MS);
-        assert_true(sim_propose_removal(sim_raft_leader(&sim), primary->name));
+        event(primary);
         expect_primary(ELECTION_MS);
         assert_ptr_equal(sim_primary(&sim), ahead);
+        sim_close(&sim);
+    }
+}
+
+static void remove_host(struct sim_node *primary)
+{
+    assert_true(sim_propose_removal(sim_raft_leader(&sim), primary->name));
+}
+
+static void test_awaited_host_is_removed(void **state)
+{
+    (void)state;
+    end_the_wait(remove_host);
+}
+
+static void boot_with_a_new_disk(struct sim_node *primary)
+{
+    primary->pg.data = (struct sim_data){.kind = PG_DATA_EMPTY};
+    sim_power_on(primary);
+}
+
+static void test_awaited_host_returns_empty(void **state)
+{
+    (void)state;
+    end_the_wait(boot_with_a_new_disk);
+}
+
+/* It alone has the last commits. With every other seed it has lost its Raft directory, and is admitted again. */
+static void test_awaited_host_returns_late(void **state)
+{
+    (void)state;
+    for (uint64_t seed = 1; seed <= SEEDS; seed++) {
+        struct sim_node *primary = start(&asynchronous, seed);
+        uint64_t acknowledged_lsn;
+
+        for (unsigned after = 1; after <= 2; after++)
+            assert_true(sim_pg_fault(&sim.nodes[(primary->index + after) % 3].pg, SIM_PG_FREEZE_ALL, 1000));
+        sim_run(&sim, 900);
+        acknowledged_lsn = sim.clients.acked.lsn;
+        power_off_all();
+        boot_all_but(primary);
+        expect_no_primary(ELECTION_MS);
+        if (seed % 2 == 0)
+            sim_wipe(primary);
+        sim_power_on(primary);
+        expect_primary(BOOT_MS);
+        assert_true(dcs_state(sim_primary(&sim)->dcs)->lock.grant_lsn >= acknowledged_lsn);
         sim_close(&sim);
     }
 }
@@ -574,6 +620,8 @@ int main(int argc, char **argv)
         cmocka_unit_test(test_standby_returns_with_less_wal),
         cmocka_unit_test(test_dead_host_is_not_awaited_for_ever),
         cmocka_unit_test(test_awaited_host_is_removed),
+        cmocka_unit_test(test_awaited_host_returns_empty),
+        cmocka_unit_test(test_awaited_host_returns_late),
         cmocka_unit_test(test_no_wait_without_cause),
         cmocka_unit_test(test_late_standby_keeps_its_commits),
         cmocka_unit_test(test_voter_keeps_what_the_promotion_dropped),

@@ -431,11 +431,13 @@ static const char *awaited_member(const struct ha_view *v, const struct ha_peer 
         const struct ha_peer *p = i < v->peers_nr ? &v->peers[i] : &self;
         bool needed = v->sync.active ? p->in_sync : strcmp(p->name, v->lock.holder) == 0;
         bool heard = p->fresh && p->final && p->running && (p->received_lsn != 0 || !v->sync.active || p->nofailover);
+        bool is_busy = (p->obstacles & OBSTACLE_BIT(OBSTACLE_BUSY)) != 0;
 
         if (!needed || strcmp(p->name, candidate->name) == 0 || (p->fresh && p->data_empty) ||
             (overdue && !(p->fresh && p->recovering)))
             continue;
-        if (!heard || (v->sync.active && is_ahead(p, p->lsn, candidate)))
+        /* Without a synchronous set, one with more WAL goes first as a rival, but is none until its start has ended. */
+        if (!heard || ((v->sync.active || is_busy) && is_ahead(p, p->lsn, candidate)))
             return i < v->peers_nr ? v->peers[i].name : v->name;
     }
     return NULL;

@@ -63,6 +63,12 @@ def status(reader, example):
     assert all(host.name in printed for host in reader.hosts) and "backup" in printed
 
 
+def info(reader, example):
+    printed = reader.type(reader.standby(), example)
+    assert all(host.name in printed for host in reader.hosts) and re.search(r"\bapp\b", printed)
+    assert reader.password not in printed
+
+
 def logs(reader, example):
     reader.writer.sql("do $$ begin raise warning 'of the application'; end $$")
     line = r"postgres .*app@app.*of the application"
@@ -182,6 +188,7 @@ def automatic_updates(reader, example):
 
 TASKS = {
     "See whether all is well": status,
+    "See what you have": info,
     "Read the logs": logs,
     "Run SQL as a superuser": psql,
     "Admit clients from another network": allow,

@@ -178,10 +178,11 @@ def maintenance_window(reader, example):
 
 
 def automatic_updates(reader, example):
+    """A window rests for ten minutes after the former task's restart, so a new one opens with the next minute."""
     primary, standby = reader.settle(), reader.standby()
     update_kernel([standby])
     reader.type(primary, example)
-    set_window(primary)
+    set_window(primary, in_hours=1 + 1 / 60)
     assert follow_reboots(reader.hosts, 1) == [standby]
     assert "Rolling restart complete" in primary.text("pgquorum procedure attach")
 

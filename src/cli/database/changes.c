@@ -146,14 +146,22 @@ static json_t *find_replaced(const struct follow *f)
     return replaced;
 }
 
+static void add_stand_in(struct follow *f, const char *creation)
+{
+    json_object_set_new_nocheck(f->definitions, creation, json_false());
+    json_array_append_new(f->stand_ins, json_string_nocheck(creation));
+}
+
 /* The worker finds a table by the name that it had at the source when the row was written, and fails for ever if there
  * is none. But it skips the rows of a table that the subscription does not list. So a renamed table gets an empty
  * stand-in with its columns' names. That counts as a definition which the source no longer has, so --finish drops it,
- * and copies the table like a new one. */
+ * and copies the table like a new one. The same goes for a schema that the stand-in needs. */
 static void plan_stand_ins(struct import *im)
 {
+    enum { NAME, SCHEMA, SCHEMA_CREATION, CREATION, COLUMNS };
     static const char published_sql[] =
-        "SELECT name, format('CREATE TABLE %s ();', name), (SELECT format('ALTER TABLE %s %s', name,"
+        "SELECT name, nspname, format('" CREATE_STAND_IN_SCHEMA " %I;', nspname),"
+        " format('CREATE TABLE %s ();', name), (SELECT format('ALTER TABLE %s %s', name,"
         "  string_agg(format('ADD IF NOT EXISTS %I text', attname), ', '))"
         "  FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped)"
         " FROM pg_publication p JOIN pg_publication_rel ON prpubid = p.oid JOIN pg_class c ON c.oid = prrelid"
@@ -163,11 +171,12 @@ static void plan_stand_ins(struct import *im)
 
     json_replace(&f->stand_ins, json_array());
     for (int i = 0; i < PQntuples(published); i++) {
-        if (json_object_get(f->catalog, PQgetvalue(published, i, 0)) != NULL)
+        if (json_object_get(f->catalog, PQgetvalue(published, i, NAME)) != NULL)
             continue;
-        json_object_set_new_nocheck(f->definitions, PQgetvalue(published, i, 1), json_false());
-        json_array_append_new(f->stand_ins, json_string_nocheck(PQgetvalue(published, i, 1)));
-        json_array_append_new(f->stand_ins, json_string_nocheck(PQgetvalue(published, i, 2)));
+        if (!DB_ANY(&im->superuser, "SELECT FROM pg_namespace WHERE nspname = $1", PQgetvalue(published, i, SCHEMA)))
+            add_stand_in(f, PQgetvalue(published, i, SCHEMA_CREATION));
+        add_stand_in(f, PQgetvalue(published, i, CREATION));
+        json_array_append_new(f->stand_ins, json_string_nocheck(PQgetvalue(published, i, COLUMNS)));
     }
 }
 
@@ -295,25 +304,41 @@ static json_t *run_in_any_order(struct import *im, json_t *statements)
     return waiting;
 }
 
-/* The saved state says first that these are undone, so they are made again if the source gets them back. */
+/* An earlier command may have created them (42P07). A failure is harmless if the table has got no row since. */
+static void create_stand_ins(struct import *im)
+{
+    EACH_ITEM(im->follow.stand_ins, item) {
+        const char *sql = json_string_value(item);
+        result_auto *result = load_try(im, sql);
+
+        if (!result_ok(result) && !load_has_state(result, "42P07") && !db_failed(im->setup))
+            setup_warn(im->setup, "replication may stall at the rows of a renamed table, because `%.*s` fails here: %s",
+                       statement_shown_len(sql), sql, PQresultErrorField(result, PG_DIAG_MESSAGE_PRIMARY));
+    }
+}
+
+/* The saved state says first that these are undone, so they are made again if the source gets them back. They run in
+ * the dump's reverse order, because a detached partition would keep its table's foreign keys. One that fails may need
+ * another drop first, so drop_gone repeats it, and reports its error. */
 void changes_loosen(struct import *im)
 {
-    json_auto_t *statements = json_copy(im->follow.stand_ins);
+    json_auto_t *statements = json_array();
 
     EACH_PAIR(im->follow.differences.loosenings, sql, drop) {
         json_object_set_new_nocheck(im->follow.definitions, sql, json_false());
-        json_array_append(statements, drop);
+        json_array_insert(statements, 0, drop);
     }
-    if (json_array_size(statements) == 0)
+    if (json_array_size(statements) == 0 && json_array_size(im->follow.stand_ins) == 0)
         return;
     record_save_state(im);
     begin(im);
     keep_worker_out(im);
     json_decref(run_in_any_order(im, statements));
+    create_stand_ins(im);
     end(im, "COMMIT");
 }
 
-/* A partition may have been detached already. If it is still attached, its DROP fails too. */
+/* DETACH PARTITION has no IF EXISTS for a partition that is detached or dropped already (42P01). */
 static void drop_gone(struct import *im)
 {
     json_auto_t *failed = run_in_any_order(im, im->follow.differences.drops);
@@ -322,15 +347,20 @@ static void drop_gone(struct import *im)
         const char *sql = json_string_value(item);
         result_auto *result = NULL;
 
-        if (db_failed(im->setup) || sql_has(sql, "DETACH PARTITION"))
-            continue;
+        if (db_failed(im->setup))
+            return;
         result = load_try(im, sql);
-        if (!result_ok(result))
+        if (!result_ok(result) && !(sql_has(sql, "DETACH PARTITION") && load_has_state(result, "42P01")))
             load_report_failure(im, sql, result);
     }
 }
 
-/* A rehearsal has no rows that a foreign key could reference. */
+/* A rehearsal has no rows that a foreign key could reference. A constraint's comment may be about such a key. */
+static bool is_left_to_finish(const struct import *im, const char *sql)
+{
+    return im->follow.rehearses && (sql_has(sql, "FOREIGN KEY") || sql_begins(sql, "COMMENT ON CONSTRAINT"));
+}
+
 static void add(struct import *im, enum addition_time time)
 {
     EACH_ITEM(im->follow.statements, item) {
@@ -338,8 +368,7 @@ static void add(struct import *im, enum addition_time time)
         bool is_due = json_object_get(im->follow.differences.additions, sql) != NULL && addition_time(sql) == time &&
                       statement_kind(sql) != STATEMENT_FORCES_ROWS;
 
-        if (statement_is_context(sql) ? time == ADD_BEFORE_ROWS
-                                      : is_due && !(im->follow.rehearses && sql_has(sql, "FOREIGN KEY")))
+        if (statement_is_context(sql) ? time == ADD_BEFORE_ROWS : is_due && !is_left_to_finish(im, sql))
             load_one(im, sql);
     }
 }
@@ -374,9 +403,10 @@ void changes_bring(struct import *im)
 {
     bool has_definitions = im->follow.differences.any;
     bool has_rows = !im->follow.rehearses && json_array_size(im->follow.tables) > 0;
+    bool has_work = has_definitions || has_rows || unvalidated_heirs_differ(im);
     json_auto_t *lifted = NULL;
 
-    if (has_definitions || has_rows)
+    if (has_work)
         begin(im);
     if (has_definitions) {
         setup_say(im->setup, "%s the changed definitions.", im->follow.rehearses ? "Trying" : "Bringing");
@@ -397,7 +427,7 @@ void changes_bring(struct import *im)
     unvalidated_restore(im, lifted);
     if (has_definitions)
         add(im, ADD_LAST);
-    if (has_definitions || has_rows)
+    if (has_work)
         unvalidated_validate_heirs(im);
     if (has_definitions) {
         DB_RUN(&im->loader, "SET search_path = public");

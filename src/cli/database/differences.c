@@ -107,6 +107,7 @@ struct undoing {
     char object[RELATION_LEN];       /* which is gone then; "" none */
     char constraint[CONSTRAINT_LEN]; /* the same; see spell_constraint */
     char table[RELATION_LEN];        /* of an index or a constraint */
+    char referenced[RELATION_LEN];   /* by a foreign key */
     char drop[DROP_MAX];             /* "" if undoing the object's CREATE does it */
     bool restricts;                  /* it could refuse a row that the source now accepts */
 };
@@ -166,7 +167,9 @@ static bool read_constraint(const char *table, const char *at, struct undoing *r
     snprintf(ret->drop, sizeof(ret->drop), "ALTER TABLE IF EXISTS %s DROP CONSTRAINT IF EXISTS %s", ret->table,
              buf_cstr(&quoted));
     ret->restricts = !sql_begins(at, "PRIMARY KEY") && !sql_begins(at, "FOREIGN KEY");
-    return sql_begins(at, "FOREIGN KEY") || sql_begins(at, "CHECK") || name_index(table, name, ret->object);
+    if (sql_take(&at, "FOREIGN KEY"))
+        return sql_take_through(&at, "REFERENCES") && take_relation(&at, ret->referenced);
+    return sql_begins(at, "CHECK") || name_index(table, name, ret->object);
 }
 
 static bool read_identity(const char *at, struct undoing *ret)
@@ -208,11 +211,25 @@ static bool read_alteration(const char *at, struct undoing *ret)
     return read_identity(at, ret);
 }
 
+/* pg_dump does not write this form. The schema holds only stand-ins. */
+static bool read_stand_in_schema(const char *at, struct undoing *ret)
+{
+    buf_auto quoted = {.max = RELATION_LEN};
+    char name[NAME_LEN];
+
+    if (!sql_take(&at, CREATE_STAND_IN_SCHEMA) || !sql_take_name(&at, name))
+        return false;
+    append_identifier(&quoted, name);
+    snprintf(ret->drop, sizeof(ret->drop), "DROP SCHEMA IF EXISTS %s", buf_cstr(&quoted));
+    return true;
+}
+
 /* False if the statement makes nothing that we can drop. */
 static bool read_undoing(const char *sql, struct undoing *ret)
 {
     *ret = (struct undoing){0};
-    return read_relation(sql, ret) || read_index(sql, ret) || read_alteration(sql, ret);
+    return read_relation(sql, ret) || read_index(sql, ret) || read_alteration(sql, ret) ||
+           read_stand_in_schema(sql, ret);
 }
 
 /* ---- what falls with another object ---- */
@@ -319,6 +336,28 @@ static json_t *find_identity_indexes(const json_t *before)
     return indexes;
 }
 
+/* Adds the tables that have a partition which is gone, at any depth. Returns whether it has found another. */
+static bool find_shrinking(struct differences *d, const json_t *before)
+{
+    size_t known = json_object_size(d->shrinking);
+    struct undoing undoing;
+
+    if (json_object_size(d->gone) == 0)
+        return false;
+    EACH_KEY(before, sql) {
+        if (addition_time(sql) == ADD_AS_ATTACHMENT && read_undoing(sql, &undoing) &&
+            (is_gone(d, undoing.object) || json_object_get(d->shrinking, undoing.object) != NULL))
+            json_object_set_new_nocheck(d->shrinking, undoing.table, json_true());
+    }
+    return json_object_size(d->shrinking) > known;
+}
+
+/* The server detaches no partition into which a foreign key's rows point. */
+static bool hinders_detaching(const struct differences *d, const struct undoing *undoing)
+{
+    return json_object_get(d->shrinking, undoing->referenced) != NULL;
+}
+
 /* ---- the plan ---- */
 
 static bool is_definition(const char *sql)
@@ -339,7 +378,8 @@ static bool find_undone(struct differences *d, const json_t *before, const json_
         if ((stays && json_object_size(d->gone) == 0) || json_object_get(undone, sql) != NULL || !is_definition(sql))
             continue;
         has_object = read_undoing(sql, &undoing) && undoing.object[0] != '\0';
-        if (stays && !needs_gone(d, sql) && !(has_object && is_gone(d, undoing.object)))
+        if (stays && !needs_gone(d, sql) && !(has_object && is_gone(d, undoing.object)) &&
+            !hinders_detaching(d, &undoing))
             continue;
         json_object_set_new_nocheck(undone, sql, json_true());
         if (has_object)
@@ -357,6 +397,7 @@ static bool find_undone(struct differences *d, const json_t *before, const json_
 static void plan_drop(struct differences *d, const char *sql, bool is_present, const json_t *identity_indexes)
 {
     struct undoing undoing;
+    bool must_not_wait;
 
     if (!read_undoing(sql, &undoing)) {
         if (!is_present && !falls(d, sql))
@@ -366,8 +407,9 @@ static void plan_drop(struct differences *d, const char *sql, bool is_present, c
     if (undoing.drop[0] == '\0')
         return;
     json_array_insert_new(d->drops, 0, json_string_nocheck(undoing.drop));
-    if (undoing.restricts && json_object_get(identity_indexes, undoing.object) == NULL &&
-        (addition_time(sql) == ADD_AS_ATTACHMENT || !is_gone(d, undoing.table)))
+    must_not_wait = undoing.restricts && json_object_get(identity_indexes, undoing.object) == NULL &&
+                    (addition_time(sql) == ADD_AS_ATTACHMENT || !is_gone(d, undoing.table));
+    if (must_not_wait || hinders_detaching(d, &undoing))
         json_object_set_new_nocheck(d->loosenings, sql, json_string_nocheck(undoing.drop));
 }
 
@@ -382,6 +424,7 @@ static bool needs_superuser(const char *sql)
 struct differences differences_find(const json_t *before, const json_t *now, const json_t *replaced)
 {
     struct differences d = {.gone = json_deep_copy(replaced),
+                            .shrinking = json_object(),
                             .drops = json_array(),
                             .loosenings = json_object(),
                             .additions = json_object()};
@@ -389,7 +432,7 @@ struct differences differences_find(const json_t *before, const json_t *now, con
 
     EACH_ITEM(now, item)
         json_object_set_new_nocheck(present, json_string_value(item), json_true());
-    while (find_undone(&d, before, present, undone))
+    while (find_undone(&d, before, present, undone) || find_shrinking(&d, before))
         continue;
     EACH_KEY(before, sql) {
         d.any |= json_object_get(undone, sql) != NULL || json_object_get(present, sql) == NULL;
@@ -413,6 +456,7 @@ struct differences differences_find(const json_t *before, const json_t *now, con
 void differences_free(struct differences *d)
 {
     json_decref(d->gone);
+    json_decref(d->shrinking);
     json_decref(d->drops);
     json_decref(d->loosenings);
     json_decref(d->additions);

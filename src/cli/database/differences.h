@@ -14,6 +14,9 @@
 #include <jansson.h>
 #include <stdbool.h>
 
+/* Among the first copy's statements, this begins one for a schema that was created only for a stand-in (changes.c). */
+#define CREATE_STAND_IN_SCHEMA "CREATE SCHEMA IF NOT EXISTS"
+
 enum { RELATION_LEN = 4 * NAME_LEN + 8 };
 
 /* When a statement runs. Tables get their rows after the first of these. */
@@ -24,8 +27,9 @@ enum addition_time {
 };
 
 struct differences {
-    json_t *gone;  /* as keys, the names of relations (see relation_name) and of constraints */
-    json_t *drops; /* statements, which may succeed only after others of them */
+    json_t *gone;      /* as keys, the names of relations (see relation_name) and of constraints */
+    json_t *shrinking; /* as keys, the tables that lose a partition; foreign keys to them are made anew */
+    json_t *drops;     /* statements, which may succeed only after others of them */
     json_t
         *loosenings; /* those that must not wait for the catch-up, each as the value of the statement that it undoes */
     json_t *additions;    /* as keys */

@@ -370,6 +370,8 @@ uint64_t load_script(struct import *im, struct tool tool, bool repeats);
 void load_one(struct import *im, const char *sql);
 /* Runs a statement as the loader, and records no error. While follow.is_bringing, a failure undoes only itself. */
 PGresult *load_try(struct import *im, const char *sql);
+/* Whether the result is an error or a notice with this SQLSTATE. */
+bool load_has_state(const PGresult *result, const char *state);
 /* Records the statement's error. Its detail may quote a row, so that goes only to the terminal. */
 void load_report_failure(struct import *im, const char *sql, const PGresult *result);
 /* Runs im->forced, when the loader need read no more rows. */
@@ -512,7 +514,9 @@ void tables_check_unchanged(struct import *im);
  * restore them. */
 json_t *unvalidated_lift(struct import *im);
 void unvalidated_restore(struct import *im, const json_t *restoring);
-/* Validates each inherited constraint that is valid only at the source. */
+/* Whether an inherited constraint is valid only at the source. The source's dump does not show that. */
+bool unvalidated_heirs_differ(struct import *im);
+/* Validates each of those. */
 void unvalidated_validate_heirs(struct import *im);
 
 /* ---- rehearsal.c ---- */

@@ -23,7 +23,7 @@
 
 /* ---- statements ---- */
 
-static bool has_state(const PGresult *result, const char *state)
+bool load_has_state(const PGresult *result, const char *state)
 {
     return same_text(PQresultErrorField(result, PG_DIAG_SQLSTATE), state);
 }
@@ -37,7 +37,7 @@ void load_report_failure(struct import *im, const char *sql, const PGresult *res
         setup_say(im->setup, "Detail of the error: %s", detail);
     db_fail(im->setup, "the dump fails at `%.*s`: %s%s", statement_shown_len(sql), sql,
             message != NULL ? message : PQerrorMessage(im->loader.conn),
-            has_state(result, "42501") ? ". " NO_SUPERUSER : "");
+            load_has_state(result, "42501") ? ". " NO_SUPERUSER : "");
 }
 
 /* The first lines make psql read the statements as we did, whatever the database's settings are. */
@@ -79,7 +79,7 @@ PGresult *load_try(struct import *im, const char *sql)
 /* For a GRANT or REVOKE without the right to it, the server only warns. */
 static void note_refusal(void *refused, const PGresult *notice)
 {
-    if (refused != NULL && (has_state(notice, "01006") || has_state(notice, "01007")))
+    if (refused != NULL && (load_has_state(notice, "01006") || load_has_state(notice, "01007")))
         *(bool *)refused = true;
 }
 
@@ -129,7 +129,7 @@ bool load_on_trial(struct import *im, const char *sql)
  * (53100) does. */
 void leave_out_failed(struct import *im, const char *sql, const PGresult *result)
 {
-    if (!survives_errors(im) || has_state(result, "53100") || db_failed(im->setup)) {
+    if (!survives_errors(im) || load_has_state(result, "53100") || db_failed(im->setup)) {
         load_report_failure(im, sql, result);
         return;
     }
@@ -158,7 +158,7 @@ static PGresult *copy_rows(struct script *script, PGconn *conn)
 static bool fills_excluded_extension(struct import *im, const char *sql, const PGresult *result)
 {
     return im->contents.has_excluded_extension && is_idle(im) &&
-           (has_state(result, "42P01") || has_state(result, "3F000")) &&
+           (load_has_state(result, "42P01") || load_has_state(result, "3F000")) &&
            (statement_kind(sql) == STATEMENT_ROWS || sql_begins(sql, "SELECT pg_catalog.setval"));
 }
 
@@ -167,7 +167,7 @@ static void handle_failure(struct script *script, const char *sql, const PGresul
     struct import *im = script->import;
     enum statement_kind kind = statement_kind(sql);
 
-    if (script->repeats && has_state(result, "42P07")) /* pg_restore has built this index */
+    if (script->repeats && load_has_state(result, "42P07")) /* pg_restore has built this index */
         return;
     if (kind == STATEMENT_INDEX || kind == STATEMENT_REFRESH)
         leave_out_failed(im, sql, result);

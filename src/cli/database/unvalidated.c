@@ -87,8 +87,7 @@ void unvalidated_restore(struct import *im, const json_t *restoring)
         DB_RUN(&im->loader, json_string_value(sql));
 }
 
-/* The rows are complete without this, and a constraint that reads the clock may no longer hold for them. */
-void unvalidated_validate_heirs(struct import *im)
+static PGresult *find_validations(struct import *im)
 {
     // clang-format off
     static const char valid_sql[] =
@@ -99,7 +98,21 @@ void unvalidated_validate_heirs(struct import *im)
         " AND NOT convalidated AND " ADDRESS("oid") " = ANY ($1::text[])";
     // clang-format on
     result_auto *valid = DB_ROWS(&im->source.server, valid_sql);
-    result_auto *validations = DB_ROWS(&im->loader, validations_sql, result_text(valid, 0, 0));
+
+    return DB_ROWS(&im->loader, validations_sql, result_text(valid, 0, 0));
+}
+
+bool unvalidated_heirs_differ(struct import *im)
+{
+    result_auto *validations = find_validations(im);
+
+    return PQntuples(validations) > 0;
+}
+
+/* The rows are complete without this, and a constraint that reads the clock may no longer hold for them. */
+void unvalidated_validate_heirs(struct import *im)
+{
+    result_auto *validations = find_validations(im);
 
     for (int i = 0; i < PQntuples(validations) && !db_failed(im->setup); i++) {
         result_auto *result = load_try(im, PQgetvalue(validations, i, 0));

@@ -145,6 +145,44 @@ def test_the_heirs_of_a_constraint_that_is_not_valid(node, change):
         assert query(node.dsn(dbname="shop"), CHECKS) == source.sql(CHECKS)
 
 
+REFERENCED = """CREATE TABLE p (id int PRIMARY KEY) PARTITION BY RANGE (id);
+CREATE TABLE p1 PARTITION OF p FOR VALUES FROM (1) TO (2); CREATE TABLE p_rest PARTITION OF p DEFAULT;
+CREATE TABLE p2 PARTITION OF p FOR VALUES FROM (2) TO (4) PARTITION BY LIST (id);
+CREATE TABLE deep PARTITION OF p2 FOR VALUES IN (2); INSERT INTO p VALUES (1), (2);
+CREATE TABLE c (id int PRIMARY KEY, p int CONSTRAINT up REFERENCES p); COMMENT ON CONSTRAINT up ON c IS 'stays';
+CREATE TABLE d (id int PRIMARY KEY REFERENCES p) PARTITION BY LIST (id); CREATE TABLE d1 PARTITION OF d DEFAULT;
+INSERT INTO c VALUES (1, 1), (2, 2); INSERT INTO d VALUES (1), (2)"""
+ARCHIVED = """CREATE SCHEMA "Archive" AUTHORIZATION "Sales ""team"; GRANT USAGE ON SCHEMA "Archive" TO readers;
+ALTER TABLE t SET SCHEMA "Archive"; INSERT INTO "Archive".t (n) VALUES (3)"""
+# The definitions, and the changes. A rehearsal follows each change.
+STORIES = {
+    "a referenced partition is altered": (REFERENCED, ["ALTER TABLE p1 SET (autovacuum_enabled = off)"]),
+    "referenced and referencing partitions are renamed": (REFERENCED, [
+        "ALTER TABLE deep RENAME TO deeper", "ALTER TABLE p1 RENAME TO p_one; ALTER TABLE d1 RENAME TO d_one"]),
+    "a referenced row moves to the default partition": (REFERENCED, [
+        "ALTER TABLE c DROP CONSTRAINT up; DROP TABLE d; DROP TABLE p1; INSERT INTO p VALUES (1);"
+        " ALTER TABLE c ADD CONSTRAINT up FOREIGN KEY (p) REFERENCES p"]),
+    "a table moves to a new schema": (SMALL, [ARCHIVED, 'INSERT INTO "Archive".t (n) VALUES (4)']),
+    "a table returns from a new schema": (SMALL, [
+        ARCHIVED, 'ALTER TABLE "Archive".t SET SCHEMA public; DROP SCHEMA "Archive"']),
+    "only an heir is validated": (HEIRS, ["UPDATE base SET n = 1; ALTER TABLE kid VALIDATE CONSTRAINT plus"]),
+}
+
+
+def test_changes_with_consequences_for_other_objects(node):
+    with source_of(node.cluster, "SELECT") as source:
+        for story, (definitions, changes) in STORIES.items():
+            source.renew(definitions)
+            follow(node, source)
+            for change in changes:
+                source.sql("SET ROLE shop", change)
+                assert "may stall" not in rehearse(node)["text"], story
+            database(node, "import", "--finish")
+            assert contents(node, "--create") == contents(source, "--create"), story
+            assert query(node.dsn(dbname="shop"), CHECKS) == source.sql(CHECKS), story
+            node.sql("DROP DATABASE shop WITH (FORCE)")
+
+
 def test_renamed_tables_that_get_rows(node):
     with source_of(node.cluster, SMALL + TABLES) as source:
         follow(node, source)

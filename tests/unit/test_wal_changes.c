@@ -119,10 +119,9 @@ static void a_damaged_image_does_not_end_the_search(void **state)
 
 constexpr uint64_t SECOND_US = 1'000'000;
 
-/* A commit that deletes rows of a file. Its LSN is its time. */
-static void delete_rows(struct wal_changes *w, uint64_t time_us, uint32_t file, unsigned rows)
+static void delete_uncommitted(struct wal_changes *w, uint64_t time_us, uint32_t file, unsigned rows)
 {
-    buf_auto delete = {.max = 4096}, commit = {.max = 4096};
+    buf_auto delete = {.max = 4096};
     struct wal_record record = {.lsn = time_us, .xid = XID, .rmgr = RM_HEAP, .info = HEAP_DELETE, .whole = &delete};
 
     buf_append(&delete, (uint8_t[]){0, 0, 0, 0}, 4);
@@ -130,11 +129,17 @@ static void delete_rows(struct wal_changes *w, uint64_t time_us, uint32_t file, 
     buf_append(&delete, (uint8_t[10]){ID_DATA_SHORT, 8}, 10);
     for (unsigned i = 0; i < rows; i++)
         assert_true(wal_changes_read(w, &record));
+}
+
+/* A commit that deletes rows of a file. Its LSN is its time. */
+static void delete_rows(struct wal_changes *w, uint64_t time_us, uint32_t file, unsigned rows)
+{
+    buf_auto commit = {.max = 4096};
+    struct wal_record record = {.lsn = time_us, .xid = XID, .rmgr = RM_XACT, .info = XACT_COMMIT, .whole = &commit};
+
+    delete_uncommitted(w, time_us, file, rows);
     buf_append(&commit, (uint8_t[]){ID_DATA_SHORT, 8}, 2);
     buf_append(&commit, &time_us, sizeof(time_us));
-    record.rmgr = RM_XACT;
-    record.info = XACT_COMMIT;
-    record.whole = &commit;
     assert_true(wal_changes_read(w, &record));
 }
 
@@ -180,6 +185,24 @@ static void a_commit_that_stands_out_in_a_burst_is_listed_too(void **state)
     wal_changes_close(&w);
 }
 
+/* Of 39 deleted issues, three had an attachment. */
+static void a_burst_has_the_small_tables_of_its_transactions(void **state)
+{
+    struct wal_changes w = new_usual_search();
+
+    (void)state;
+    for (uint64_t issue = 1; issue <= 39; issue++) {
+        delete_uncommitted(&w, SECOND_US + issue, TABLE + 1, issue % 13 == 0);
+        delete_rows(&w, SECOND_US + issue, TABLE, 1);
+    }
+    delete_uncommitted(&w, 60 * SECOND_US, TABLE + 1, 1); /* no burst */
+    delete_rows(&w, 60 * SECOND_US, TABLE, 1);
+    wal_changes_end(&w);
+    assert_null(w.first->next);
+    assert_int_equal(w.first->changes->count + w.first->changes->next->count, 42);
+    wal_changes_close(&w);
+}
+
 /* The other table's bursts have the same times, but share no transaction with these. */
 static void only_the_largest_bursts_of_each_table_are_kept(void **state)
 {
@@ -214,6 +237,7 @@ int main(void)
         cmocka_unit_test(a_part_of_a_record_is_malformed),
         cmocka_unit_test(a_damaged_image_does_not_end_the_search),
         cmocka_unit_test(a_pause_ends_a_burst),
+        cmocka_unit_test(a_burst_has_the_small_tables_of_its_transactions),
         cmocka_unit_test(a_commit_that_stands_out_in_a_burst_is_listed_too),
         cmocka_unit_test(only_the_largest_bursts_of_each_table_are_kept),
     };

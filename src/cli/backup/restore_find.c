@@ -408,7 +408,8 @@ static json_t *make_offer(const struct found_commit *commit, const json_t *sums,
     buf_shell_word(&command, "--dbname");
     buf_shell_word(&command, database);
     lsn_text(target, lsn);
-    return json_sprintf("To get all %zu tables of the %s of %s:\n  %s --to %s", json_object_size(tables),
+    return json_sprintf("To get %s %zu tables of the %s of %s:\n  %s --to %s",
+                        commit->burst_commits > 0 ? "these" : "all", json_object_size(tables),
                         commit->burst_commits > 0 ? "burst" : "commit", copy_time_text(commit->time_us, time),
                         buf_cstr(&command), lsn);
 }
@@ -499,7 +500,11 @@ static void explain_list(const struct finder *f)
                 f->wal.min_rows);
     }
     if (f->has_burst)
-        cli_say(f->cli, "A line with Commits sums up a burst of them, and its target lies before the first.");
+        cli_say(f->cli, "A line with Commits sums up a burst of them, and its target lies before the first. A "
+                        "table that the burst has reached only later has a line of its own, or needs a lower "
+                        "--min-rows.");
+    if (f->has_burst && f->wal.hides_parts)
+        cli_say(f->cli, "With --min-rows, each commit of that size within a burst is listed too.");
     if (f->has_earlier_burst)
         cli_say(f->cli, "A burst without a target began before that period; give an earlier --since.");
     if (f->wal.bursts.left_out > 0)

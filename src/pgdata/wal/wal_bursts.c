@@ -66,17 +66,28 @@ void wal_bursts_close(struct wal_bursts *b)
 
 /* ---- reading ---- */
 
-/* Of equal bursts, the newer stay. */
-static void replace_smallest(struct series *series, const struct burst *burst)
+/* Of equal bursts, the older counts as smaller. */
+static bool is_smaller(const struct burst *a, const struct burst *b)
+{
+    if (a->is_large != b->is_large)
+        return b->is_large;
+    return a->rows != b->rows ? a->rows < b->rows : a->first_lsn < b->first_lsn;
+}
+
+/* Returns whether a large burst is lost. */
+static bool replace_smallest(struct series *series, const struct burst *burst)
 {
     struct burst *smallest = series->kept;
+    bool loses_large;
 
     for (struct burst *kept = series->kept; kept < series->kept + series->kept_nr; kept++) {
-        if (kept->rows < smallest->rows || (kept->rows == smallest->rows && kept->first_lsn < smallest->first_lsn))
+        if (is_smaller(kept, smallest))
             smallest = kept;
     }
-    if (burst->rows >= smallest->rows)
+    loses_large = burst->is_large && smallest->is_large;
+    if (is_smaller(smallest, burst))
         *smallest = *burst;
+    return loses_large;
 }
 
 static bool end_burst(struct wal_changes *w, struct series *series)
@@ -84,18 +95,17 @@ static bool end_burst(struct wal_changes *w, struct series *series)
     struct burst burst = series->open;
 
     series->open = (struct burst){0};
-    if (burst.commits < BURST_COMMITS_MIN || burst.rows < w->min_rows || burst.last_us < w->since_us)
+    burst.is_large = burst.commits >= BURST_COMMITS_MIN && burst.rows >= w->min_rows;
+    if (!(burst.is_large || burst.is_shared) || burst.last_us < w->since_us)
         return true;
     if (series->kept == NULL)
         series->kept = calloc(BURSTS_KEPT, sizeof(*series->kept));
     if (series->kept == NULL)
         return false;
-    if (series->kept_nr < BURSTS_KEPT) {
+    if (series->kept_nr < BURSTS_KEPT)
         series->kept[series->kept_nr++] = burst;
-    } else {
-        replace_smallest(series, &burst);
-        w->bursts.left_out++;
-    }
+    else
+        w->bursts.left_out += replace_smallest(series, &burst);
     return true;
 }
 
@@ -128,6 +138,7 @@ bool wal_bursts_add(struct wal_changes *w, const struct found_commit *commit)
             *burst = begun;
         burst->rows += change->count;
         burst->commits++;
+        burst->is_shared = burst->is_shared || commit->changes->next != NULL;
         burst->last_lsn = commit->lsn;
         burst->last_us = commit->time_us;
     }
@@ -152,7 +163,7 @@ bool wal_bursts_cover(const struct wal_bursts *b, const struct change *change, u
     if (series == NULL)
         return false;
     EACH_OF(series->kept, series->kept_nr, burst) {
-        if (burst->first_lsn <= lsn && lsn <= burst->last_lsn)
+        if (burst->is_large && burst->first_lsn <= lsn && lsn <= burst->last_lsn)
             return change->count * burst->commits <= STANDS_OUT_FACTOR * burst->rows;
     }
     return false;
@@ -187,26 +198,34 @@ struct kept_burst {
     const struct burst *burst;
 };
 
+/* Within an origin, the large bursts come first. */
 static int compare_origins(const void *a, const void *b)
 {
-    uint64_t left = ((const struct kept_burst *)a)->burst->origin_lsn;
-    uint64_t right = ((const struct kept_burst *)b)->burst->origin_lsn;
+    const struct burst *left = ((const struct kept_burst *)a)->burst, *right = ((const struct kept_burst *)b)->burst;
 
-    return (left > right) - (left < right);
+    if (left->origin_lsn == right->origin_lsn)
+        return right->is_large - left->is_large;
+    return left->origin_lsn > right->origin_lsn ? 1 : -1;
 }
 
 static bool list_sorted(const struct kept_burst *all, size_t all_nr, struct found_commit **list)
 {
-    for (size_t i = 0; i < all_nr; i++) {
-        if (i == 0 || all[i].burst->origin_lsn != all[i - 1].burst->origin_lsn) {
-            struct found_commit *entry = calloc(1, sizeof(*entry));
+    const struct burst *listed = NULL; /* the first of the newest entry */
 
+    EACH_OF(all, all_nr, kept) {
+        if (listed == NULL || kept->burst->origin_lsn != listed->origin_lsn) {
+            struct found_commit *entry;
+
+            if (!kept->burst->is_large)
+                continue;
+            entry = calloc(1, sizeof(*entry));
             if (entry == NULL)
                 return false;
             entry->next = *list;
             *list = entry;
+            listed = kept->burst;
         }
-        if (!add_burst(*list, all[i].series, all[i].burst))
+        if (!add_burst(*list, kept->series, kept->burst))
             return false;
     }
     return true;

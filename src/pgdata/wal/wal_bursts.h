@@ -18,6 +18,8 @@ struct burst {
     uint64_t first_lsn, last_lsn, first_us, last_us; /* of its commit records */
     /* Bursts that share a transaction and begin together have one origin, which is the first commit of the first. */
     uint64_t origin_lsn, origin_us;
+    bool is_shared; /* one of its commits has made another change too */
+    bool is_large;  /* enough to be listed; a small one is listed only beside a large one of its origin */
 };
 
 struct series {

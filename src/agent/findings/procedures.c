@@ -158,11 +158,37 @@ void judge_procedures(struct judgement *j, const struct judge_input *in)
         FINDING_ADD(j, session_switchover, replaced->member, replaced->member);
 }
 
+/* PostgreSQL repeats a failed archive_command after a minute. */
+static bool is_open_or_just_over(const struct state_procedure *p, uint64_t wall_us)
+{
+    constexpr uint64_t retry_us = 120000000;
+
+    return p != NULL && (p->state <= PROCEDURE_PARKED || wall_us < procedure_changed_us(p, wall_us) + retry_us);
+}
+
+/* A host that reboots may hold the backups. */
+static void excuse_the_archive(struct judgement *j, const struct judge_input *in)
+{
+    static const char *const codes[] = {"archiving_fails", "repository_unusable", NULL};
+    const struct state_procedure *window = window_newest(&in->state->procedures);
+    uint64_t wall_us = in->forecast->view.wall_us;
+    json_auto_t *data = is_open_or_just_over(window, wall_us) ? json_from_text(window->data) : NULL;
+
+    if (in->forecast->reboot == NULL && json_array_size(window_data_of(data).rebooted) == 0 &&
+        !is_open_or_just_over(procedure_newest(&in->state->procedures, PROCEDURE_REBOOT, false), wall_us))
+        return;
+    for (struct finding *f = j->list; f < j->list + j->nr; f++) {
+        if (text_listed(codes, f->code))
+            f->grace_ms = GRACE_REBOOT_MS;
+    }
+}
+
 /* While a host reboots, the findings about it that may be an ordinary transition get a longer grace. */
 void judge_reboot(struct judgement *j, const struct judge_input *in)
 {
     const struct state_procedure *p = in->forecast->reboot;
 
+    excuse_the_archive(j, in);
     if (p == NULL || p->member[0] == '\0')
         return;
     FINDING_ADD(j, reboot_unfinished, p->member, p->member)->grace_ms = GRACE_REBOOT_MS;

@@ -3,7 +3,7 @@
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from lab.features.backups import backed_up_cluster
+from lab.features.backups import UNSCHEDULED, backed_up_cluster, backup
 from lab.features.configuration import configure
 from lab.features.findings import gone_everywhere, in_api, seen_everywhere
 from lab.features.procedures import application, assert_rows, everywhere, procedures, restart_agent
@@ -67,6 +67,18 @@ def test_a_host_that_does_not_return(make_cluster):
     assert reboot(other, "--cancel").returncode == 0
     gone_everywhere(primary, "reboot_unfinished")
     assert f"missing: {lost}" in reboot(primary, "--timeout=1").stderr and not calls(primary)
+
+
+def test_the_host_with_the_backups_reboots_without_an_alarm(make_cluster):
+    cluster = init_cluster(make_cluster)
+    holder = cluster.nodes[-1]
+    backup(cluster, "setup", f"--repository=member:{holder}{holder.directory}/backups", *UNSCHEDULED)
+    assert reboot(holder).returncode == 0
+    primary = cluster.settle()
+    holder.stop()
+    primary.sql("create table t (); select pg_switch_wal()")
+    wait_for(lambda: any(code == "archiving_fails" for code, _, _ in in_api(primary)), "a failed archive_command", 120)
+    assert wrong(primary) == {}
 
 
 def test_a_single_host_asks_and_uses_its_window(make_cluster):

@@ -97,7 +97,7 @@ def test_the_window_reboots_all_hosts_with_one_switchover(site, deb):
     assert {row[0] for row in app.sql("select id from writes")} == {op.id for op in app.ok()}  # none is in doubt
     assert {host.sql("show max_connections") for host in hosts} == {"110"}
     assert all(f"{host} rebooted for linux-image, dbus" in details for host in hosts), details
-    assert "The longest pause in writes was" in details and "left" not in details, details
+    assert "The longest pause in writes was" in details and "still needs" not in details, details
     assert [row["cause"] for row in json.loads(hosts[3].text("pgquorum history --phases -f json"))] == ["switchover"]
     assert len(events(primary)) == 1
 
@@ -128,7 +128,7 @@ def test_the_window_waits_for_apt_and_leaves_a_primary_with_a_slot(site, deb):
     wait_for(lambda: "packages are being installed" in doctor(primary), "the wait for apt")
     standby.run("systemctl stop installation")
     assert follow_reboots(hosts, 1) == [standby]
-    assert f"{primary} was left without a reboot: it is the primary, and a switchover would lose a replication slot" \
+    assert f"{primary} still needs a reboot: it is the primary, and a switchover would lose a replication slot" \
         in maintenance_report(primary)
     assert wait_settled(hosts) is primary
     standby.run("install -D -m 644 /dev/null /etc/systemd/system/apt-daily-upgrade.service.d/pgquorum.conf")

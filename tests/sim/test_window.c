@@ -236,7 +236,12 @@ static void test_a_later_update_causes_no_second_switchover(void **state)
     set_window(0);
     assert_has(run_to_end(PROCEDURE_SUCCEEDED), "still asks for a reboot");
     hosts[standby(1)->index].is_outdated = hosts[standby(2)->index].is_outdated = true;
+    for (unsigned after = 1; after <= 2; after++) { /* as after an update of a library */
+        hosts[standby(after)->index].has_pending_restart = true;
+        hosts[standby(after)->index].server_life = standby(after)->pg.life;
+    }
     details = run_to_end(PROCEDURE_SUCCEEDED);
+    assert_has(details, "still needs a restart");
     assert_has(details, "it has become the primary in this window");
     assert_int_equal(hosts[first_primary->index].reboots, 1);
     assert_int_equal(all_reboots(), 2);

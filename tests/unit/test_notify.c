@@ -214,7 +214,7 @@ static void the_window_s_work_makes_one_message(void **state)
     s->window.data = ended;
     s->window.changed_us = s->t->f.view.now_ms * 1000;
     RECEIVES(s, 600, "n1: maintenance maintenance_window; ");
-    assert_non_null(strstr(s->text, "n0 rebooted for linux-image. n2 was left without a reboot: it is busy. "
+    assert_non_null(strstr(s->text, "n0 rebooted for linux-image. n2 still needs a reboot: it is busy. "
                                     "The longest pause in writes was 1.2 s."));
     use(s, CHANNEL_URL); /* all agents restart */
     for (struct node *n = s->nodes; n < s->nodes + NODES; n++)

@@ -185,6 +185,8 @@ bool restart_fell_back(struct procedure_call *c);
 /* ---- maintenance_window.c ---- */
 
 bool window_restart_due(const struct procedure_view *v, struct state_procedure *ret); /* as procedure_due() */
+/* Whether this member leads, and the window has had its one switchover. */
+bool window_leaves_primary(const struct window_data *d, const struct procedure_member *m);
 /* Whether the window has yet to reboot this member's host, or to find out if it has to. */
 bool window_host_is_open(const struct procedure_view *v, const struct window_data *d, const struct procedure_member *m);
 const struct procedure_member *agent_restart_next(const struct procedure_view *v, const json_t *done); /* NULL none */
@@ -201,6 +203,7 @@ enum { UNLOGGED_MS = 10000 };     /* for the primary to report whether it has un
 /* Call when a turn begins, with the updated packages or "", and when it has succeeded. */
 void window_note_cause(struct procedure_call *c, const struct member_status *status, const char *packages);
 void window_note_patched(struct procedure_call *c, const char *what);
+void window_note_outage(struct procedure_call *c); /* at the end of a turn that has not succeeded */
 /* Call when the procedure ends, for whatever reason. */
 void window_wind_up(struct procedure_call *c);
 

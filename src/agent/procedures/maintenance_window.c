@@ -36,6 +36,11 @@ const struct state_procedure *window_newest(const struct state_procedures *all)
     return NULL;
 }
 
+bool window_leaves_primary(const struct window_data *d, const struct procedure_member *m)
+{
+    return m->leader && d->switched;
+}
+
 bool window_host_is_open(const struct procedure_view *v, const struct window_data *d, const struct procedure_member *m)
 {
     return v->reboots != REBOOTS_OFF && m->status != NULL && m->status->host.state != HOST_CURRENT &&
@@ -77,7 +82,7 @@ static bool has_work(const struct procedure_view *v, const json_t *inherited)
 
         if (window_host_is_open(v, &d, m) && (s->host.state == HOST_OUTDATED || s->host.state == HOST_FAILED))
             return true;
-        if (s != NULL && s->pending_restart)
+        if (s != NULL && s->pending_restart && !window_leaves_primary(&d, m))
             return true;
     }
     return agent_restart_next(v, NULL) != NULL;

@@ -119,6 +119,8 @@ static bool due(const struct procedure_call *c, const struct procedure_member *m
         return false;
     if (c->restart.lowered)
         return lowers_limit(m->status, false);
+    if (window_leaves_primary(&c->window, m))
+        return lowers_limit(m->status, false); /* which needs no switchover */
     if (c->restart.in_place && !m->leader && pending && lowers_limit(m->status, true))
         return false; /* its restart would change nothing yet */
     return (!pending || m->status->pending_restart) && (older_than == 0 || m->status->server_version < older_than);
@@ -225,7 +227,7 @@ static void finish(struct procedure_call *c)
 
     EACH_MEMBER(c, m)
     {
-        const struct member_status *s = selected(c, m) ? m->status : NULL;
+        const struct member_status *s = selected(c, m) && !window_leaves_primary(&c->window, m) ? m->status : NULL;
         json_auto_t *changes = s != NULL && s->pending_restart ? json_from_text(s->pending_restart_reason) : NULL;
 
         if (json_object_size(changes) > 0 && older_than == 0) {

@@ -85,7 +85,7 @@ static bool primary_may_go(struct procedure_call *c, const struct procedure_memb
 {
     bool is_primary = m->status->role == ROLE_PRIMARY; /* and not the leader of a standby cluster */
 
-    if (c->window.switched || !json_has_text(c->restart.leader, m->name))
+    if (window_leaves_primary(&c->window, m) || !json_has_text(c->restart.leader, m->name))
         return leave_after(c, m, 0, "it has become the primary in this window");
     if (is_primary && m->status->unlogged == UNLOGGED_UNKNOWN)
         return leave_after(c, m, ANSWER_MS, "it has not reported whether it has unlogged tables");
@@ -149,7 +149,8 @@ static void await_return(struct procedure_call *c)
     json_array_append_new(c->window.rebooted, json_string(m->name));
     json_array_append_new(c->restart.done, json_string(m->name));
     if (m->status->host.state == HOST_OUTDATED) {
-        leave_after(c, m, 0, "it has had its turn, and still asks for a reboot");
+        window_note_outage(c);
+        leave_after(c, m, 0, "it has restarted in its turn, but still asks for a reboot");
         return;
     }
     window_note_patched(c, "rebooted");

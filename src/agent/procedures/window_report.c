@@ -35,17 +35,23 @@ void window_note_cause(struct procedure_call *c, const struct member_status *sta
     c->window.cause = json_string_value(procedure_own(c, json_string(buf_cstr(&cause))));
 }
 
+void window_note_outage(struct procedure_call *c)
+{
+    uint64_t began_us = MIN(c->record->changed_us, c->view->wall_us);
+
+    if (c->restart.leads && (c->at == RESTART_MEMBER || c->at == WINDOW_REBOOT))
+        c->window.outage_ms = MAX(c->window.outage_ms, (c->view->wall_us - began_us) / 1000);
+}
+
 void window_note_patched(struct procedure_call *c, const char *what)
 {
     struct window_data *d = &c->window;
-    uint64_t began_us = MIN(c->record->changed_us, c->view->wall_us);
 
     if (!window_owns(c->record))
         return;
     json_array_append_new(d->patched,
                           json_sprintf("%s %s%s%s", c->turn.name, what, d->cause[0] != '\0' ? " for " : "", d->cause));
-    if (c->restart.leads && (c->at == RESTART_MEMBER || c->at == WINDOW_REBOOT))
-        d->outage_ms = MAX(d->outage_ms, (c->view->wall_us - began_us) / 1000);
+    window_note_outage(c);
 }
 
 void window_wind_up(struct procedure_call *c)
@@ -55,6 +61,7 @@ void window_wind_up(struct procedure_call *c)
     if (!window_owns(c->record))
         return;
     window_prepare(c);
+    window_note_outage(c);
     d->last_epoch = c->view->state->lock.epoch;
     d->pending = procedure_own(c, json_array());
     EACH_OF(c->view->members, c->view->members_nr + c->view->witnesses_nr, m) {
@@ -67,7 +74,9 @@ void window_wind_up(struct procedure_call *c)
 
 /* ---- the notification ---- */
 
-static void describe_pause(const struct window_data *d, const json_t *changes, struct buf *out)
+/* A primary whose restart has failed may still be down. */
+static void describe_pause(const struct state_procedure *p, const struct window_data *d, const json_t *changes,
+                           struct buf *out)
 {
     uint64_t pause_ms = d->outage_ms;
 
@@ -77,7 +86,9 @@ static void describe_pause(const struct window_data *d, const json_t *changes, s
         if (epoch > d->first_epoch && epoch <= d->last_epoch)
             pause_ms = MAX(pause_ms, member_count(change, "total_ms"));
     }
-    if (pause_ms > 0)
+    if (d->outage_ms > 0 && p->state == PROCEDURE_FAILED)
+        buf_printf(out, "The primary was restarted, so writes were interrupted.");
+    else if (pause_ms > 0)
         buf_printf(out, "The longest pause in writes was %s%.1f s.", pause_ms == d->outage_ms ? "at most " : "",
                    (double)pause_ms / 1000);
     else if (d->first_epoch == d->last_epoch)
@@ -107,12 +118,12 @@ json_t *window_report(const struct state_procedure *p, const json_t *changes)
     EACH_ITEM(d.patched, line)
         buf_printf(&details, "%s. ", json_string_value(line));
     EACH_PAIR(d.left, name, why)
-        buf_printf(&details, "%s was left without a reboot: %s. ", name, json_string_value(why));
+        buf_printf(&details, "%s still needs a reboot: %s. ", name, json_string_value(why));
     EACH_ITEM(d.pending, name)
         buf_printf(&details, "%s still needs a restart. ", json_string_value(name));
     if (p->state != PROCEDURE_SUCCEEDED)
         buf_printf(&details, "%s. ", json_string_value(json_array_get(log, json_array_size(log) - 1)));
-    describe_pause(&d, changes, &details);
+    describe_pause(p, &d, changes, &details);
     report = json_pack("{s:s, s:I, s:s, s:s}", "code", "maintenance_window", "procedure", (json_int_t)p->id, "what",
                        outcome(p, is_complete), "details", buf_cstr(&details));
     if (!is_complete) {

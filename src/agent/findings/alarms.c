@@ -192,16 +192,11 @@ static bool is_stage_of_outage(const char *code)
     return text_listed(out_of_contact, code) || text_listed(not_running, code) || text_listed(not_following, code);
 }
 
-static bool is_about_backups(const char *code)
-{
-    return starts_with(code, "backup_") || starts_with(code, "repository_") || starts_with(code, "bucket_");
-}
-
 bool alarms_may_end(const struct judgement *j, const char *code, const char *member)
 {
     if (j->without_primary && !text_listed(of_raft_alone, code))
         return false;
-    if (j->backups_unchecked && is_about_backups(code))
+    if (j->backups_unchecked && judge_is_about_backups(code))
         return false;
     if (same_text(code, "no_successor")) /* a member that is being recreated does not count as a standby */
         return judgement_find(j, "no_standby", NULL) == NULL || find_listed(j, not_running, NULL) == NULL;

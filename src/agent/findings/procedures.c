@@ -169,7 +169,6 @@ static bool is_open_or_just_over(const struct state_procedure *p, uint64_t wall_
 /* A host that reboots may hold the backups. */
 static void excuse_the_archive(struct judgement *j, const struct judge_input *in)
 {
-    static const char *const codes[] = {"archiving_fails", "repository_unusable", NULL};
     const struct state_procedure *window = window_newest(&in->state->procedures);
     uint64_t wall_us = in->forecast->view.wall_us;
     json_auto_t *data = is_open_or_just_over(window, wall_us) ? json_from_text(window->data) : NULL;
@@ -178,7 +177,7 @@ static void excuse_the_archive(struct judgement *j, const struct judge_input *in
         !is_open_or_just_over(procedure_newest(&in->state->procedures, PROCEDURE_REBOOT, false), wall_us))
         return;
     for (struct finding *f = j->list; f < j->list + j->nr; f++) {
-        if (text_listed(codes, f->code))
+        if (same_text(f->code, "archiving_fails") || judge_is_about_backups(f->code))
             f->grace_ms = GRACE_REBOOT_MS;
     }
 }

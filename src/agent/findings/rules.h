@@ -5,6 +5,7 @@
 #include "pgquorum/agent/procedures/procedure.h"
 #include "pgquorum/base/array.h"
 #include "pgquorum/base/json.h"
+#include "pgquorum/base/text.h"
 
 #include <string.h>
 
@@ -27,6 +28,11 @@ enum {
 #undef CLUSTER
 #undef OWN
 #undef MEMBER
+
+static inline bool judge_is_about_backups(const char *code)
+{
+    return starts_with(code, "backup_") || starts_with(code, "repository_") || starts_with(code, "bucket_");
+}
 
 #define EACH_MEMBER(in, m) EACH_OF((in)->forecast->members, (in)->forecast->members_nr, m)
 

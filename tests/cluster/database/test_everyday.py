@@ -82,7 +82,7 @@ def allow(primary, standby, witness):
 
     say(primary, "edit-config", "--force", "-s", f"postgresql.pg_hba_primary={json.dumps(before)}")
     assert not result("--dry-run", "fd00::1")["changed"]
-    assert "Edit them where they are" in say(primary, "allow", "--dry-run", NETWORK, code=1)
+    assert "Edit its rules where they are" in say(primary, "allow", "--dry-run", NETWORK, code=1)
     say(primary, "edit-config", "--force", "-s", "postgresql.pg_hba_primary=null")
 
 
@@ -178,7 +178,7 @@ def test_everyday_tasks(make_cluster):
     say(witness, "switchover", "--candidate", "n2", "--force")
     assert say(primary, "psql", "-Atc", "SELECT inet_server_port()") == f"{standby.pg_port}\n"
     primary.kill_all()
-    assert "another member with -d HOST" in say(primary, "status", code=1)
+    assert "ask one with -d HOST" in say(primary, "status", code=1)
     wait_for(lambda: "NEEDS ATTENTION" in cluster.cli("status", node=witness, check=False).stdout, "the verdict")
     assert "wrong  " in say(witness, "status", code=1)
 

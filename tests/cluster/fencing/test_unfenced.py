@@ -144,8 +144,7 @@ def test_standby_that_missed_the_election_leaves(make_cluster):
     away.start()
     wait_for(lambda: old.value(RECEIVERS) == 0, "the standby to leave the former primary")
     if major() >= 13:
-        wait_for(lambda: "pg_wal_replay_resume()" in away.log(), "the reason why it does not stream")
-        away.sql("select pg_wal_replay_resume()")
+        wait_for(lambda: "resumed the paused WAL replay" in away.log(), "the replay that commits wait for")
     cluster.wait_healthy([away, chosen])
 
 

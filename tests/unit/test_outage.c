@@ -90,7 +90,8 @@ static void test_may_stop(void **state)
     (void)state;
     STOP(0, NULL);
     STOP(asynchronous(), NULL);
-    STOP(f.view.raft.quorum = false, "cannot know");
+    STOP((f.view.raft.quorum = false, f.voters_reachable = 1), "cannot know");
+    STOP(f.view.raft.quorum = false, "waits for a Raft leader");
     STOP(s[0].state = PG_RESTARTING, "not running as the leader");
     STOP(scene.dynconf.pause = true, "maintenance mode");
     STOP(f.view.lock.unenforced = true, "maintenance mode");
